@@ -9,7 +9,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use stead_test_needs::needs;
+use stead_test_attribute::needs;
 
 /// A unit test's snapshot that contains every metric.
 const METRICS: &str =
@@ -30,7 +30,6 @@ fn metrics() -> String {
 
 /// Runs promtool, if installed, and asserts that it succeeds.
 fn promtool(arguments: &[&str], directory: &Path, input: &str) {
-    needs!("promtool");
     let mut tool = Command::new("promtool");
     tool.args(arguments).current_dir(directory);
     tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -55,11 +54,13 @@ fn expressions(dashboard: &Value) -> Vec<&str> {
         .collect()
 }
 
+#[needs("promtool")]
 #[test]
 fn promtool_accepts_the_metrics() {
     promtool(&["check", "metrics"], Path::new("/"), &metrics());
 }
 
+#[needs("promtool")]
 #[test]
 fn the_alerts_fire_when_they_should_and_name_only_metrics_that_there_are() {
     promtool(&["check", "rules", "rules.yml"], &monitoring(""), "");
@@ -69,6 +70,7 @@ fn the_alerts_fire_when_they_should_and_name_only_metrics_that_there_are() {
     assert_eq!(named(&rules).difference(&named(&metrics)).collect::<Vec<_>>(), Vec::<&&str>::new());
 }
 
+#[needs("promtool")]
 #[test]
 fn the_dashboard_queries_are_valid_and_use_existing_metrics() {
     let text = fs::read_to_string(monitoring("dashboard.json")).unwrap();

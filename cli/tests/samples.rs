@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs};
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Lab, LabHost, Topology};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The voters; the fourth server is isolated.
@@ -122,9 +122,9 @@ fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos-tests/samples/0.1.0")
 }
 
+#[needs(root, "xz")]
 #[test]
 fn a_server_has_all_that_the_release_stored() {
-    needs!(ROOT, "xz");
     let mut mesh = Mesh::unpack();
     mesh.start(0);
     // One node has no quorum, so its state cannot change.
@@ -135,9 +135,9 @@ fn a_server_has_all_that_the_release_stored() {
     assert!(changes.is_empty(), "{}", changes.join("\n"));
 }
 
+#[needs(root, "xz")]
 #[test]
 fn the_mesh_goes_on_and_prints_every_field_that_the_release_printed() {
-    needs!(ROOT, "xz");
     let mut mesh = Mesh::unpack();
     (0..3).for_each(|place| mesh.start(place));
     mesh.until("stead status --json", |status| {

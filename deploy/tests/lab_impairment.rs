@@ -10,6 +10,7 @@ use stead_deploy::lab::impairment::Impairment;
 use stead_deploy::lab::outage::is_good;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{Lab, LabHost, Topology};
+use stead_test_attribute::needs;
 
 const A: LabHost = LabHost::Node(0);
 const B: LabHost = LabHost::Node(1);
@@ -33,6 +34,7 @@ fn arrivals(from: &UdpSocket, to: &UdpSocket, count: u32) -> Vec<u32> {
     std::iter::from_fn(|| to.recv(&mut buffer).is_ok().then(|| u32::from_ne_bytes(buffer))).collect()
 }
 
+#[needs(namespaces)]
 #[test]
 fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
     in_lab(|| {
@@ -68,6 +70,7 @@ fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn an_impaired_link_carries_whole_pages_and_can_still_be_cut() {
     in_lab(|| {

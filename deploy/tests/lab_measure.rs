@@ -12,6 +12,7 @@ use stead_deploy::lab::tap::{Answer, Capture, RECORDS_MAX, Tap};
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
 use stead_deploy::lab::{Lab, LabHost, Topology, now};
 use stead_proto::time::Span;
+use stead_test_attribute::needs;
 
 const TOLERANCE_MS: u64 = 20;
 
@@ -35,6 +36,7 @@ fn take_turns(lab: &Lab, vip: IpAddr, visitor: IpAddr) -> Capture {
     capture
 }
 
+#[needs(namespaces)]
 #[test]
 fn the_tap_proves_who_answered_over_ip4_and_the_oracle_names_the_late_frame() {
     in_lab(|| {
@@ -57,6 +59,7 @@ fn the_tap_proves_who_answered_over_ip4_and_the_oracle_names_the_late_frame() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn the_tap_proves_who_answered_over_ip6() {
     in_lab(|| {
@@ -73,6 +76,7 @@ fn the_tap_proves_who_answered_over_ip6() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_full_tap_counts_what_it_lost_and_then_proves_nothing() {
     in_lab(|| {
@@ -113,6 +117,7 @@ fn assert_alike(what: &str, measured: Span, fault: Span, visits: &[Visit]) {
     assert!(wrong_ms <= TOLERANCE_MS + late.as_ms(), "{what}: {measured} instead of {fault}, {late} late");
 }
 
+#[needs(namespaces)]
 #[test]
 fn an_outage_of_300_ms_is_measured_within_20_ms() {
     in_lab(|| {
@@ -158,6 +163,7 @@ fn an_outage_of_300_ms_is_measured_within_20_ms() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_killed_site_refuses_and_a_hung_one_times_out() {
     in_lab(|| {

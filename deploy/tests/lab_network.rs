@@ -6,6 +6,7 @@ use common::{in_lab, passes, udp};
 use std::net::{IpAddr, UdpSocket};
 use std::time::Instant;
 use stead_deploy::lab::{Lab, LabError, LabHost, Topology};
+use stead_test_attribute::needs;
 
 const A: LabHost = LabHost::Node(0);
 const B: LabHost = LabHost::Node(1);
@@ -22,6 +23,7 @@ fn open_pairs(sockets: &[(LabHost, UdpSocket)]) -> Vec<(LabHost, LabHost)> {
     others.filter(|(from, to)| passes(&from.1, &to.1)).map(|(from, to)| (from.0, to.0)).collect()
 }
 
+#[needs(namespaces)]
 #[test]
 fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
     in_lab(|| {
@@ -41,6 +43,7 @@ fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
     in_lab(|| {
@@ -63,6 +66,7 @@ fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_cut_stops_one_direction_between_two_places_and_nothing_else() {
     in_lab(|| {
@@ -84,6 +88,7 @@ fn a_cut_stops_one_direction_between_two_places_and_nothing_else() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_partition_and_a_lost_host_are_cuts_both_ways() {
     in_lab(|| {
@@ -104,6 +109,7 @@ fn a_partition_and_a_lost_host_are_cuts_both_ways() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_pulled_cable_comes_back_with_the_addresses_it_had() {
     in_lab(|| {
@@ -118,6 +124,7 @@ fn a_pulled_cable_comes_back_with_the_addresses_it_had() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn addresses_are_replaced_added_and_deleted() {
     in_lab(|| {
@@ -138,6 +145,7 @@ fn addresses_are_replaced_added_and_deleted() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_place_that_is_not_there_is_refused() {
     in_lab(|| {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Lab, LabError, LabHost, Topology};
+use stead_test_attribute::needs;
 use stead_test_needs::write_program;
 
 fn canaries(lab: &Lab) -> Vec<Canary> {
@@ -29,6 +30,7 @@ fn all_gone(canaries: &[Canary], pids: &[u32]) {
     eventually("every namespace is gone", 10, || !canaries.iter().any(Canary::exists));
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_dropped_lab_leaves_nothing() {
     in_lab(|| {
@@ -43,6 +45,7 @@ fn a_dropped_lab_leaves_nothing() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_panic_leaves_nothing() {
     in_lab(|| {
@@ -61,6 +64,7 @@ fn a_panic_leaves_nothing() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_killed_lab_leaves_nothing() {
     in_lab(|| {
@@ -80,6 +84,7 @@ fn a_killed_lab_leaves_nothing() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_process_takes_its_group_with_it_and_keeps_its_log() {
     in_lab(|| {
@@ -102,6 +107,7 @@ fn a_process_takes_its_group_with_it_and_keeps_its_log() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_child_survives_the_thread_that_asked_for_it() {
     in_lab(|| {
@@ -113,6 +119,7 @@ fn a_child_survives_the_thread_that_asked_for_it() {
     });
 }
 
+#[needs(namespaces)]
 #[test]
 fn every_node_has_a_run_directory_of_its_own() {
     in_lab(|| {
@@ -143,6 +150,7 @@ fn an_unprivileged_user_gets_a_lab_in_a_user_namespace() {
     assert_eq!(told, "UserNamespace before true during false after true\n", "{failed}");
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_signal_reaches_only_its_target() {
     in_lab(|| {

@@ -5,7 +5,7 @@
 
 mod common;
 
-use common::{VIP4, VIP6 as WIRED6, bench_with};
+use common::{VIP4, VIP6 as WIRED6, bench};
 use rustix::thread::{CapabilitySet, UnshareFlags};
 use std::future::Future;
 use std::io::{Read as _, Write as _};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use stead_node::holding::{self, CLIENT_TIME_MAX, CLIENTS_MAX, HoldingError, HoldingPage, Means, Page};
-use stead_test_needs::{NAMESPACES, ROOT, needs};
+use stead_test_attribute::needs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -34,13 +34,11 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 /// Runs `test` on a thread with its own network namespace, which goes when the thread does.
 fn in_own_network<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
-    needs!(ROOT, "ip");
     in_new_network(test);
 }
 
 /// The same where BPF may not be used.
 fn without_bpf<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
-    needs!(NAMESPACES, "ip");
     in_new_network(|| {
         give_up_bpf();
         test()
@@ -133,6 +131,7 @@ async fn reaches(address: &str, application: &TcpListener) -> bool {
     timeout(SILENCE, application.accept()).await.is_ok()
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_visitor_gets_exactly_these_bytes() {
     in_own_network(|| async {
@@ -144,6 +143,7 @@ fn a_visitor_gets_exactly_these_bytes() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn every_request_is_answered_and_head_gets_no_page() {
     in_own_network(|| async {
@@ -171,6 +171,7 @@ fn every_request_is_answered_and_head_gets_no_page() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn the_traffic_is_taken_from_a_hung_application_and_given_back() {
     in_own_network(|| async {
@@ -189,6 +190,7 @@ fn the_traffic_is_taken_from_a_hung_application_and_given_back() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn ipv6_is_served_like_ipv4_and_only_the_address_that_is_held() {
     in_own_network(|| async {
@@ -204,6 +206,7 @@ fn ipv6_is_served_like_ipv4_and_only_the_address_that_is_held() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn two_pages_for_two_addresses_stand_side_by_side() {
     in_own_network(|| async {
@@ -215,6 +218,7 @@ fn two_pages_for_two_addresses_stand_side_by_side() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_restarted_application_can_bind_its_port_while_the_page_is_up() {
     in_own_network(|| async {
@@ -229,6 +233,7 @@ fn a_restarted_application_can_bind_its_port_while_the_page_is_up() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn tls_ports_are_closed_while_the_page_is_up() {
     in_own_network(|| async {
@@ -241,6 +246,7 @@ fn tls_ports_are_closed_while_the_page_is_up() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn the_page_waits_for_an_address_that_is_not_there_yet() {
     in_own_network(|| async {
@@ -252,6 +258,7 @@ fn the_page_waits_for_an_address_that_is_not_there_yet() {
     });
 }
 
+#[needs(namespaces, "ip")]
 #[test]
 fn without_bpf_a_free_port_is_bound_and_freed_at_once() {
     without_bpf(|| async {
@@ -267,6 +274,7 @@ fn without_bpf_a_free_port_is_bound_and_freed_at_once() {
     });
 }
 
+#[needs(namespaces, "ip")]
 #[test]
 fn without_bpf_an_address_that_is_not_there_can_be_bound() {
     without_bpf(|| async {
@@ -276,6 +284,7 @@ fn without_bpf_an_address_that_is_not_there_can_be_bound() {
     });
 }
 
+#[needs(namespaces, "ip")]
 #[test]
 fn without_bpf_a_taken_port_is_an_error_that_says_what_to_do() {
     without_bpf(|| async {
@@ -287,6 +296,7 @@ fn without_bpf_a_taken_port_is_an_error_that_says_what_to_do() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn three_hundred_slow_clients_leave_room_for_an_honest_one() {
     in_own_network(|| async {
@@ -314,6 +324,7 @@ fn three_hundred_slow_clients_leave_room_for_an_honest_one() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn stop_closes_open_connections() {
     in_own_network(|| async {
@@ -332,9 +343,9 @@ fn stop_closes_open_connections() {
 }
 
 /// A starting process briefly holds copies of all descriptors, so closing ours is not enough.
+#[needs(root, "ip")]
 #[test]
 fn stop_is_immediate_even_while_processes_are_being_started() {
-    needs!(ROOT, "ip");
     let done = Arc::new(AtomicBool::new(false));
     let starter = std::thread::spawn({
         let done = done.clone();
@@ -370,6 +381,7 @@ fn stop_is_immediate_even_while_processes_are_being_started() {
     assert!(results.iter().all(Result::is_ok));
 }
 
+#[needs(namespaces, "ip")]
 #[test]
 fn impossible_ports_are_refused_with_what_to_do() {
     without_bpf(|| async {
@@ -389,9 +401,10 @@ const PUBLISHED: &str = "
     add rule inet docker prerouting fib daddr type local tcp dport 80 dnat ip6 to [fd77::1]:8080
 ";
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_page_overrides_container_forwarding_until_it_stops() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         bench.hold_addresses();
         assert!(Command::new("nft").arg(PUBLISHED).status().unwrap().success());
         let container = std::net::TcpListener::bind(("::", 8080)).unwrap();

@@ -11,8 +11,8 @@ mod frames;
 mod ports;
 
 use common::{
-    Bench, Datagram, HERE_MAC, HERE4, HERE6, PEER4, PEER6, Sender, Tap, VIP4, VIP6, bench, bench_with, in_ms,
-    ip, packet_socket, percentiles, wait_for, wait_until,
+    Bench, Datagram, HERE_MAC, HERE4, HERE6, PEER4, PEER6, Sender, Tap, VIP4, VIP6, bench, in_ms, ip,
+    packet_socket, percentiles, wait_for, wait_until,
 };
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -26,7 +26,7 @@ use stead_node::{
     vip::Vip,
 };
 use stead_proto::time::{Instant, Span};
-use stead_test_needs::needs;
+use stead_test_attribute::needs;
 
 const BOTH: [IpAddr; 2] = [IpAddr::V4(VIP4), IpAddr::V6(VIP6)];
 const EXACT: [FallbackLevel; 2] = [FallbackLevel::Tcx, FallbackLevel::Clsact];
@@ -40,11 +40,6 @@ fn config(bench: &Bench, wanted: FallbackLevel) -> GateConfig {
         notes: None,
         wanted: Some(wanted),
     }
-}
-
-/// The programs that a fallback level needs.
-fn tools(level: FallbackLevel) -> &'static [&'static str] {
-    if level == FallbackLevel::Nft { &["nft"] } else { &[] }
 }
 
 /// A gate at exactly this fallback level.
@@ -69,6 +64,7 @@ fn late(heard: &[Datagram], expiry: Instant) -> Vec<i64> {
     late.map(|datagram| signed_us(datagram.sent, expiry)).collect()
 }
 
+#[needs(root, "ip")]
 #[test]
 fn nothing_leaves_after_the_expiry_while_the_owner_does_nothing() {
     for level in EXACT {
@@ -107,10 +103,11 @@ fn nothing_leaves_after_the_expiry_while_the_owner_does_nothing() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_closed_gate_stops_arp_icmp_tcp_and_nd_and_nothing_else() {
     for level in GATES {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             let mut gate = gate_on(bench, level);
             let own = [IpAddr::V4(HERE4), IpAddr::V6(HERE6)];
@@ -139,10 +136,11 @@ fn a_closed_gate_stops_arp_icmp_tcp_and_nd_and_nothing_else() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn an_established_connection_stands_still_after_the_expiry_and_goes_on_when_reopened() {
     for level in GATES {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             let mut gate = gate_on(bench, level);
             gate.set(VIP4.into(), in_ms(20_000)).unwrap();
@@ -162,12 +160,13 @@ fn an_established_connection_stands_still_after_the_expiry_and_goes_on_when_reop
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
     for (level, lease_ms, beat_ms) in
         [(FallbackLevel::Tcx, 500, 3), (FallbackLevel::Clsact, 500, 3), (FallbackLevel::Nft, 500, 25)]
     {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             let mut gate = gate_on(bench, level);
             gate.set(VIP4.into(), in_ms(20_000)).unwrap();
@@ -194,10 +193,11 @@ fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn when_close_returns_nothing_more_is_let_out() {
     for level in GATES {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             let mut gate = gate_on(bench, level);
             let tap = bench.tap();
@@ -227,6 +227,7 @@ fn when_close_returns_nothing_more_is_let_out() {
     }
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_late_expiry_is_taken_back_by_an_earlier_one() {
     bench(|bench| {
@@ -245,9 +246,10 @@ fn a_late_expiry_is_taken_back_by_an_earlier_one() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_nft_gate_closes_within_its_slack() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         bench.hold_addresses();
         let mut gate = gate_on(bench, FallbackLevel::Nft);
         let tap = bench.tap();
@@ -273,6 +275,7 @@ fn the_nft_gate_closes_within_its_slack() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn the_lifetime_gate_closes_by_itself() {
     bench(|bench| {
@@ -338,6 +341,7 @@ fn spawn_agent(bench: &Bench, level: FallbackLevel) -> (Child, Instant) {
     (child, expiry)
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_gate_outlives_its_agent() {
     if let Ok(role) = std::env::var("STEAD_TEST_AGENT") {
@@ -350,7 +354,7 @@ fn the_gate_outlives_its_agent() {
         (FallbackLevel::Nft, "KILL"),
         (FallbackLevel::Tcx, "STOP"),
     ] {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             let (mut agent, expiry) = spawn_agent(bench, level);
             let tap = bench.tap();
@@ -379,6 +383,7 @@ fn the_gate_outlives_its_agent() {
     }
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
     for level in EXACT {
@@ -406,6 +411,7 @@ fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
 }
 
 /// The pins of the first gate are out of reach: another BPF file system hides them.
+#[needs(root, "ip")]
 #[test]
 fn an_orphaned_gate_is_overruled() {
     bench(|bench| {
@@ -429,9 +435,10 @@ fn an_orphaned_gate_is_overruled() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         bench.hold_addresses();
         drop(gate_on(bench, FallbackLevel::Tcx));
         let tap = bench.tap();
@@ -458,6 +465,7 @@ fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn an_uplink_that_vanished_and_came_back_is_gated_again() {
     bench(|bench| {
@@ -485,10 +493,11 @@ fn an_uplink_that_vanished_and_came_back_is_gated_again() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn uninstalling_leaves_nothing_behind() {
     for level in GATES {
-        bench_with(tools(level), move |bench| {
+        bench(move |bench| {
             bench.hold_addresses();
             drop(gate_on(bench, level));
             assert!(!connects(bench, VIP4.into()));
@@ -508,9 +517,10 @@ fn uninstalling_leaves_nothing_behind() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn unavailable_levels_are_reported_with_reason_and_cost() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         use rustix::mount::{MountFlags, mount, mount_bind};
         // No BPF file system, and no place to mount one.
         mount("none", "/sys/fs", "tmpfs", MountFlags::empty(), None).unwrap();
@@ -535,6 +545,7 @@ fn unavailable_levels_are_reported_with_reason_and_cost() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_full_gate_rejects_more_addresses() {
     bench(|bench| {
@@ -550,9 +561,10 @@ fn a_full_gate_rejects_more_addresses() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn bpf_is_not_used_if_its_pins_would_vanish_with_the_agent() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         // Like a unit with a private mount namespace, on a host without a mounted BPF file system.
         rustix::mount::unmount("/sys/fs/bpf", rustix::mount::UnmountFlags::empty()).unwrap();
         let (gate, fallback_reasons) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
@@ -564,6 +576,7 @@ fn bpf_is_not_used_if_its_pins_would_vanish_with_the_agent() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn without_privileges_the_bpf_levels_are_unavailable() {
     bench(|bench| {
@@ -580,9 +593,9 @@ fn without_privileges_the_bpf_levels_are_unavailable() {
     });
 }
 
+#[needs("clang-14")]
 #[test]
 fn the_committed_objects_are_what_their_sources_compile_to() {
-    needs!("clang-14");
     for object in ["src/kernel/bpf/gate.bpf.o", "src/flood/sensors/bpf/sensor.bpf.o"] {
         let committed = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(object);
         let build = committed.with_file_name("build");

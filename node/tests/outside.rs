@@ -14,7 +14,7 @@ use stead_proto::outside::{
 };
 use stead_proto::plan::Epoch;
 use stead_proto::service::StatusRange;
-use stead_test_needs::{ROOT, go_on};
+use stead_test_attribute::needs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -44,11 +44,8 @@ impl Drop for Sshd {
     }
 }
 
-/// Starts an sshd with a host key of `kind`. `None` if sshd is not installed.
-fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
-    if !go_on(&["sshd", "ssh-keygen"]) {
-        return None;
-    }
+/// Starts an sshd with a host key of `kind`.
+fn sshd(kind: &str, options: &[&str]) -> Sshd {
     let files = tempfile::tempdir().unwrap();
     let key = files.path().join("host_key");
     let made =
@@ -77,7 +74,7 @@ fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
         assert!(std::time::Instant::now() < deadline, "sshd does not listen");
         std::thread::sleep(Duration::from_millis(20));
     }
-    Some(sshd)
+    sshd
 }
 
 async fn ssh(at: &[SocketAddr]) -> Option<Ssh> {
@@ -97,9 +94,10 @@ async fn host_key(at: &[SocketAddr]) -> Option<HostKey> {
     }
 }
 
+#[needs("sshd", "ssh-keygen")]
 #[tokio::test]
 async fn the_host_key_of_a_real_sshd_is_what_ssh_keygen_says() {
-    let Some(sshd) = sshd("ed25519", &[]) else { return };
+    let sshd = sshd("ed25519", &[]);
     assert_eq!(host_key(&[sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
     // A closed address earlier in the list is skipped.
     let (_socket, nobody) = closed_port();
@@ -115,7 +113,7 @@ async fn login(installed: &Identity, own: &Identity, option: &str) -> (Option<Lo
     let file = format!("AuthorizedKeysFile={}", keys.path().display());
     let user = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout).unwrap();
     let as_user = format!("AuthorizedKeysCommandUser={}", user.trim());
-    let sshd = sshd("ed25519", &[&file, &as_user, "StrictModes=no", option]).unwrap();
+    let sshd = sshd("ed25519", &[&file, &as_user, "StrictModes=no", option]);
     let (_socket, nobody) = closed_port();
     let (at, host_key) = (vec![nobody, sshd.at], sshd.fingerprint.parse().unwrap());
     let check = AccessCheck::Login { node: NODE, at, host_key, user: user.trim().into() };
@@ -123,11 +121,9 @@ async fn login(installed: &Identity, own: &Identity, option: &str) -> (Option<Lo
     (result, std::fs::read_to_string(sshd.files.path().join("log")).unwrap())
 }
 
+#[needs(root, "sshd", "ssh-keygen")]
 #[tokio::test]
 async fn a_login_tells_how_a_real_sshd_treats_the_right_key_and_a_wrong_one() {
-    if !go_on(&[ROOT, "sshd", "ssh-keygen"]) {
-        return;
-    }
     let [own, other] = [(); 2].map(|()| Identity::generate().unwrap());
     let (result, log) = login(&own, &own, "Banner=/etc/passwd").await;
     assert_eq!(result, Some(LoginResult::Works), "{log}");
@@ -151,9 +147,10 @@ async fn a_login_tells_how_a_real_sshd_treats_the_right_key_and_a_wrong_one() {
     }
 }
 
+#[needs("sshd", "ssh-keygen")]
 #[tokio::test]
 async fn no_key_is_offered_to_a_server_with_another_host_key() {
-    let Some(sshd) = sshd("ed25519", &["LogLevel=DEBUG"]) else { return };
+    let sshd = sshd("ed25519", &["LogLevel=DEBUG"]);
     let check =
         AccessCheck::Login { node: NODE, at: vec![sshd.at], host_key: HostKey([0; 32]), user: "root".into() };
     let result = check_access(check, Identity::generate().unwrap().key()).await;
@@ -161,13 +158,14 @@ async fn no_key_is_offered_to_a_server_with_another_host_key() {
     assert!(!std::fs::read_to_string(sshd.files.path().join("log")).unwrap().contains("userauth"));
 }
 
+#[needs("sshd", "ssh-keygen")]
 #[tokio::test]
 async fn a_real_sshd_with_nothing_in_common_shows_nothing() {
-    let Some(rsa) = sshd("rsa", &[]) else { return };
+    let rsa = sshd("rsa", &[]);
     assert_eq!(host_key(&[rsa.at]).await, None);
-    let other = sshd("ed25519", &["KexAlgorithms=ecdh-sha2-nistp256"]).unwrap();
+    let other = sshd("ed25519", &["KexAlgorithms=ecdh-sha2-nistp256"]);
     assert_eq!(host_key(&[other.at]).await, None);
-    let narrow = sshd("ed25519", &["Ciphers=aes256-ctr", "MACs=hmac-sha2-512"]).unwrap();
+    let narrow = sshd("ed25519", &["Ciphers=aes256-ctr", "MACs=hmac-sha2-512"]);
     assert_eq!(host_key(&[narrow.at]).await.unwrap().to_string(), narrow.fingerprint);
 }
 

@@ -22,7 +22,7 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 use writer::{Acknowledged, Dice, Writer, rounds, write};
 
 /// Cuts per run of the writer.
@@ -133,7 +133,6 @@ async fn lost(image: &Path, acknowledged: &Acknowledged) -> Result<(), String> {
 
 /// Runs `test` in a private mount namespace, so that its mounts disappear even after a panic.
 fn in_a_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
-    needs!(ROOT, "mkfs.btrfs", "mkfs.ext4");
     let test = move || {
         common::enter_fresh(UnshareFlags::NEWNS);
         rustix::mount::mount_change(
@@ -148,6 +147,7 @@ fn in_a_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'sta
     }
 }
 
+#[needs(root, "mkfs.btrfs", "mkfs.ext4")]
 #[test]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
     in_a_namespace(|| async {
@@ -178,6 +178,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
     });
 }
 
+#[needs(root, "mkfs.btrfs", "mkfs.ext4")]
 #[test]
 fn without_fdatasync_the_same_cuts_lose_what_was_acknowledged() {
     in_a_namespace(|| async {

@@ -20,7 +20,7 @@ mod uplinks;
 mod xdp;
 
 use aya::programs::{SchedClassifier, TcAttachType};
-use common::{Bench, HERE4, HERE6, PEER4, PEER6, bench_with, ip, wait_for};
+use common::{Bench, HERE4, HERE6, PEER4, PEER6, bench, ip, wait_for};
 use senders::{CLOSED, Inner, Syn, ethernet, ip_packet, send_frames, send_raw, tagged};
 use std::{
     collections::BTreeSet,
@@ -30,6 +30,7 @@ use std::{
 };
 use stead_node::flood::sensors::{Hook, Sensor, Sensors, sockets};
 use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, Uplink};
+use stead_test_attribute::needs;
 
 const COUNT: u16 = 500;
 const N: u64 = 500;
@@ -37,11 +38,6 @@ const N: u64 = 500;
 const BACKGROUND_MAX: u64 = 30;
 /// Background packets between the readings of two sensors.
 const BETWEEN_MAX: u64 = 3;
-
-/// A bench for all sensors: one of them is a table of nft.
-fn bench(test: impl FnOnce(&Bench) + Send + 'static) {
-    bench_with(&["nft"], test);
-}
 
 fn open() -> Sensors {
     let (sensors, missing) = Sensors::open("uplink");
@@ -188,6 +184,7 @@ fn raw_syn(ipv6: bool, number: u16) -> Syn {
     Syn::new(ipv6, 20_000 + number)
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn each_way_of_sending_is_counted_by_the_expected_sensors() {
     for hook in [Hook::Tcx, Hook::Clsact] {
@@ -237,6 +234,7 @@ fn each_way_of_sending_is_counted_by_the_expected_sensors() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn forwarded_connections_are_in_a_class_of_their_own_and_not_taken_for_forged() {
     bench(|bench| {
@@ -253,6 +251,7 @@ fn forwarded_connections_are_in_a_class_of_their_own_and_not_taken_for_forged() 
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn vlan_tags_hide_nothing_from_tc() {
     bench(|bench| {
@@ -273,6 +272,7 @@ fn vlan_tags_hide_nothing_from_tc() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn answers_are_matched_and_our_own_answers_are_not_connections() {
     bench(|bench| {
@@ -304,6 +304,7 @@ fn answers_are_matched_and_our_own_answers_are_not_connections() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
     bench(|bench| {
@@ -325,6 +326,7 @@ fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn retransmissions_are_distinguished_from_a_flood_of_identical_syns() {
     bench(|_| {
@@ -353,6 +355,7 @@ fn retransmissions_are_distinguished_from_a_flood_of_identical_syns() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn spoofed_sources_are_counted_but_new_local_addresses_are_not() {
     bench(|_| {
@@ -386,6 +389,7 @@ fn spoofed_sources_are_counted_but_new_local_addresses_are_not() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn destinations_and_the_most_frequent_one_are_reported() {
     bench(|_| {
@@ -410,6 +414,7 @@ fn destinations_and_the_most_frequent_one_are_reported() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn other_raw_packets_are_counted_separately() {
     bench(|bench| {
@@ -432,6 +437,7 @@ fn other_raw_packets_are_counted_separately() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_deleted_uplink_is_reported_and_monitored_again_when_it_returns() {
     bench(|bench| {
@@ -469,6 +475,7 @@ fn a_deleted_uplink_is_reported_and_monitored_again_when_it_returns() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_flushed_filter_is_reported_and_restored() {
     bench(|bench| {
@@ -488,6 +495,7 @@ fn a_flushed_filter_is_reported_and_restored() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_removed_nft_table_is_reported_and_restored() {
     bench(|bench| {
@@ -511,6 +519,7 @@ fn a_removed_nft_table_is_reported_and_restored() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn dropped_sensors_leave_nothing_behind_and_others_programs_alone() {
     for hook in [Hook::Tcx, Hook::Clsact] {
@@ -549,6 +558,7 @@ fn dropped_sensors_leave_nothing_behind_and_others_programs_alone() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn unavailable_sensors_are_reported_with_their_impact() {
     common::bench(|_| {
@@ -583,6 +593,7 @@ fn unavailable_sensors_are_reported_with_their_impact() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn raw_and_packet_sockets_are_listed_with_their_owners() {
     common::bench(|bench| {
@@ -601,6 +612,7 @@ fn raw_and_packet_sockets_are_listed_with_their_owners() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_packet_count_is_available_without_a_full_reading() {
     bench(|bench| {
@@ -617,6 +629,7 @@ fn the_packet_count_is_available_without_a_full_reading() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_reading_is_cheap_enough_for_ten_a_second() {
     bench(|bench| {

@@ -20,7 +20,7 @@ use stead_node::consensus::{
 use stead_node::storage::{Create, Op, SimDisk, SledStore, Space, Store, StoreError, Tree};
 use stead_proto::id::ClusterId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_test_needs::{NAMESPACES, needs};
+use stead_test_attribute::needs;
 
 const CLUSTER: ClusterId = ClusterId([7; 32]);
 
@@ -207,9 +207,9 @@ fn foreign_files_are_never_overwritten() {
     }
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_store_begins_on_a_volume_of_its_own() {
-    needs!(NAMESPACES);
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_path_buf();
     // The mount vanishes with the thread that sees it, and with the threads of the store.
@@ -375,9 +375,9 @@ impl Drop for SmallDisk {
     }
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_store_on_a_full_disk_waits_opens_and_heals() {
-    needs!(NAMESPACES);
     let disk = SmallDisk::of(48);
     let store = open(&disk.store(), Create::IfAbsent).unwrap();
     store.write(&[put(1, b"before")]).unwrap();
@@ -407,9 +407,9 @@ fn a_store_on_a_full_disk_waits_opens_and_heals() {
     store.sync().unwrap();
 }
 
+#[needs(namespaces)]
 #[test]
 fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
-    needs!(NAMESPACES);
     let disk = SmallDisk::of(48);
     let store = open(&disk.store(), Create::IfAbsent).unwrap();
     let mut next = 0_u64;
@@ -474,9 +474,9 @@ async fn until(what: &str, mut predicate: impl FnMut() -> bool) {
     }
 }
 
+#[needs(namespaces)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_on_a_full_disk_refuses_writes_and_heals_without_a_restart() {
-    needs!(NAMESPACES);
     let disk = SmallDisk::of(48);
     let timing =
         Timing { heartbeat: Duration::from_millis(50), election_timeout: Duration::from_millis(300) };

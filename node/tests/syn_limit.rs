@@ -31,7 +31,7 @@ use stead_node::flood::syn_limit::{
     rules::FallbackLevel,
 };
 use stead_proto::guard::{Allowed, GuardPolicy, Prefix, Rate};
-use stead_test_needs::{NAMESPACES, needs};
+use stead_test_attribute::needs;
 
 const PACE: u32 = 2_000;
 const SECONDS: u32 = 2;
@@ -93,7 +93,6 @@ fn sh(line: &str) -> String {
 
 /// Runs `test` in a namespace of its own, with a wire to a peer's. Returns nothing that outlives it.
 fn on_a_wire(test: impl FnOnce(&Peer, u32) + Send + 'static) {
-    needs!(NAMESPACES, "ip", "nft");
     let done = thread::spawn(move || {
         // SAFETY: changes the namespace of this thread only.
         assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNET) }, 0);
@@ -247,6 +246,7 @@ fn flood(way: Way, index: u32) {
     }
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn each_way_of_sending_passes_until_it_is_throttled() {
     on_a_wire(|peer, index| {
@@ -269,6 +269,7 @@ fn each_way_of_sending_passes_until_it_is_throttled() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn what_happens_several_times_a_second_costs_microseconds() {
     on_a_wire(|_, index| {
@@ -292,6 +293,7 @@ fn what_happens_several_times_a_second_costs_microseconds() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_new_policy_keeps_counts_timer_and_throttle() {
     on_a_wire(|peer, index| {
@@ -314,6 +316,7 @@ fn a_new_policy_keeps_counts_timer_and_throttle() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
     on_a_wire(|peer, index| {
@@ -330,6 +333,7 @@ fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn missing_nft_is_reported_with_a_remedy() {
     on_a_wire(|_, index| {
@@ -355,6 +359,7 @@ fn missing_nft_is_reported_with_a_remedy() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_quarantined_host_reaches_only_its_friends_and_an_allowed_destination_has_its_own_rate() {
     on_a_wire(|peer, index| {
@@ -381,6 +386,7 @@ fn a_quarantined_host_reaches_only_its_friends_and_an_allowed_destination_has_it
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_second_agent_takes_over_and_repairs_tampering() {
     on_a_wire(|peer, index| {
@@ -417,19 +423,21 @@ fn a_second_agent_takes_over_and_repairs_tampering() {
     });
 }
 
-/// Not a test: the process that the next test kills.
-#[test]
-fn helper_that_renews() {
-    let Ok(index) = std::env::var("STEAD_TEST_RENEWS") else { return };
-    let mut syn_limit = open(index.parse().unwrap(), GuardPolicy::default());
+/// The process that the next test kills.
+fn renew_for_ever(index: u32) -> ! {
+    let mut syn_limit = open(index, GuardPolicy::default());
     loop {
         syn_limit.renew().unwrap();
         thread::sleep(Duration::from_millis(500));
     }
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_killed_agent_leaves_the_limit_while_the_site_goes_on() {
+    if let Ok(index) = std::env::var("STEAD_TEST_RENEWS") {
+        renew_for_ever(index.parse().unwrap());
+    }
     on_a_wire(|peer, index| {
         let listener = TcpListener::bind("10.78.0.1:80").unwrap();
         thread::spawn(move || {
@@ -441,7 +449,7 @@ fn a_killed_agent_leaves_the_limit_while_the_site_goes_on() {
         });
         let me = std::env::current_exe().unwrap();
         let helper = Command::new(me)
-            .args(["--exact", "helper_that_renews"])
+            .args(["--exact", "a_killed_agent_leaves_the_limit_while_the_site_goes_on"])
             .env("STEAD_TEST_RENEWS", index.to_string())
             .spawn();
         let helper = Reaped(helper.unwrap());

@@ -13,7 +13,7 @@ mod transitions;
 #[path = "syn_proxy/visitors.rs"]
 mod visitors;
 
-use common::{Bench, VIP4, VIP6, bench_with, ip, wait_for};
+use common::{Bench, VIP4, VIP6, bench, ip, wait_for};
 use flood::{Card, Flood};
 use rustix::mount::{MountFlags, mount_bind, mount_remount};
 use socket2::{Domain, Socket, Type};
@@ -32,6 +32,7 @@ use stead_node::flood::syn_proxy::{
     proxy::{State, SynProxy},
     queues::{Queue, queues},
 };
+use stead_test_attribute::needs;
 use stead_test_needs::write_program;
 use visitors::{BACKLOG, Download, Goodput, Idler, PORT, Visitors, serve, vip, visit};
 
@@ -54,7 +55,7 @@ fn site(test: impl FnOnce(&Bench) + Send + 'static) {
 
 /// A bench that serves the endpoint, with routes to the spoofed sources through the peer.
 fn serve_on_a_bench(test: impl FnOnce(&Bench) + Send + 'static) {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         ip("addr add 10.77.0.100/32 dev uplink");
         ip("addr add fd77::100/128 dev uplink nodad");
         ip(&format!("route add {} via 10.77.0.2", flood::SOURCES));
@@ -133,6 +134,7 @@ fn visited(bench: &Bench, ipv6: bool) -> Goodput {
     visitors.stop()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn visitors_are_served_beside_a_flood() {
     site_alone(|bench| {
@@ -210,6 +212,7 @@ fn rules_of_all() -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_proxy_offers_what_the_listener_would() {
     site(|bench| {
@@ -258,6 +261,7 @@ fn syn_ack_options(frame: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(options)
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_syn_at_the_proxy_costs_little_more_than_at_the_listener() {
     site_alone(|bench| {

@@ -22,6 +22,7 @@ use stead_node::{
         watch::{Event, Watch},
     },
 };
+use stead_test_attribute::needs;
 
 const BOTH: [IpAddr; 2] = [IpAddr::V4(VIP4), IpAddr::V6(VIP6)];
 
@@ -40,6 +41,7 @@ fn answers(bench: &Bench, address: IpAddr) -> bool {
     })
 }
 
+#[needs(root, "ip")]
 #[test]
 fn claiming_and_releasing_are_idempotent() {
     bench(|bench| {
@@ -60,6 +62,7 @@ fn claiming_and_releasing_are_idempotent() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn nothing_uses_a_claimed_address_as_its_source() {
     bench(|bench| {
@@ -77,6 +80,7 @@ fn nothing_uses_a_claimed_address_as_its_source() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn an_address_is_no_source_even_where_it_is_the_only_one() {
     bench(|bench| {
@@ -88,6 +92,7 @@ fn an_address_is_no_source_even_where_it_is_the_only_one() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn what_an_earlier_run_left_is_recognised_and_what_others_own_is_not() {
     bench(|bench| {
@@ -108,6 +113,7 @@ fn what_an_earlier_run_left_is_recognised_and_what_others_own_is_not() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn extending_seldom_costs_a_system_call_and_brings_back_what_was_deleted() {
     bench(|bench| {
@@ -125,6 +131,7 @@ fn extending_seldom_costs_a_system_call_and_brings_back_what_was_deleted() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn an_abandoned_address_disappears_by_itself() {
     bench(|bench| {
@@ -143,6 +150,7 @@ fn an_abandoned_address_disappears_by_itself() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn errors_say_what_is_missing_and_what_to_do() {
     bench(|bench| {
@@ -169,6 +177,7 @@ fn errors_say_what_is_missing_and_what_to_do() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn neighbours_follow_an_announcement_at_once() {
     bench(|bench| {
@@ -191,6 +200,7 @@ fn neighbours_follow_an_announcement_at_once() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn the_burst_follows_the_schedule_and_again_starts_over() {
     bench(|bench| {
@@ -221,6 +231,7 @@ fn the_burst_follows_the_schedule_and_again_starts_over() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_probe_finds_only_a_host_that_has_the_address() {
     bench(|bench| {
@@ -235,6 +246,7 @@ fn a_probe_finds_only_a_host_that_has_the_address() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn a_probe_works_behind_a_closed_gate() {
     bench(|bench| {
@@ -254,6 +266,7 @@ fn a_probe_works_behind_a_closed_gate() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn external_changes_are_reported_within_50_ms() {
     bench(|bench| {
@@ -281,6 +294,7 @@ fn external_changes_are_reported_within_50_ms() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn link_down_rename_and_removal_are_reported() {
     bench(|bench| {
@@ -314,6 +328,7 @@ fn link_down_rename_and_removal_are_reported() {
     });
 }
 
+#[needs(root, "ip")]
 #[test]
 fn an_overflow_is_reported() {
     bench(|bench| {

@@ -3,11 +3,11 @@
 //! It checks only that results are plausible, because build machines are too noisy.
 
 use stead_lab::cost::{Costs, Plan, Setup};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
+#[needs(root, "nft", "ip")]
 #[test]
 fn every_cost_can_be_measured() {
-    needs!(ROOT, "nft", "ip");
     let costs = Costs::measure(Plan::short()).unwrap_or_else(|error| panic!("{error:#}"));
     println!("{costs}");
     for program in &costs.programs {

@@ -14,7 +14,7 @@ use stead_proto::dns::{Dns, Records, Step, Writer};
 use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
 use stead_proto::time::Span;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const PRIMARY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 53, 0, 1));
 const SECONDARY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 53, 0, 2));
@@ -61,9 +61,9 @@ fn wanted(writer: &mut Writer, found: &Records) -> Records {
     }
 }
 
+#[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
 #[test]
 fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
-    needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
     with_each_primary(&format!("{HOST}. 300 IN A 192.0.2.1\n"), |kind, dns, _| {
         let (mut old, mut new) = (open(dns, HOST).unwrap(), open(dns, HOST).unwrap());
         let found = old.read().unwrap();
@@ -95,9 +95,9 @@ fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
     });
 }
 
+#[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
 #[test]
 fn deleting_a_challenge_keeps_that_of_another_server() {
-    needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
     with_each_primary("", |kind, dns, _| {
         let (servers, both) = (
             NameServers::find(dns).unwrap(),
@@ -111,9 +111,9 @@ fn deleting_a_challenge_keeps_that_of_another_server() {
     });
 }
 
+#[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
 #[test]
 fn a_failed_update_is_reported_with_its_cause() {
-    needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
     with_each_primary("alias IN CNAME www\n", |kind, dns, directory| {
         let tried = |dns: &Dns, host: &str| {
             let mut service = open(dns, host)?;
@@ -172,9 +172,9 @@ fn a_failed_update_is_reported_with_its_cause() {
     });
 }
 
+#[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
 #[test]
 fn it_is_seen_when_every_name_server_returns_the_new_address() {
-    needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
     for kind in Kind::ALL {
         let (namespace, [first, second]) = (namespace(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
         let servers = [PRIMARY, SECONDARY];
@@ -220,9 +220,9 @@ fn warnings(dns: &Dns, host: &str) -> Vec<String> {
     survey(dns, host, &(1..=3).map(address).collect())
 }
 
+#[needs(root, "ip", "named")]
 #[test]
 fn wrong_setups_are_reported_with_cause_and_remedy_before_anything_is_changed() {
-    needs!(ROOT, "ip", "named");
     let (namespace, directory) = (namespace(), tempfile::tempdir().unwrap());
     let records = "www 60 IN A 192.0.2.1\nlong 86400 IN A 192.0.2.1\nshop IN A 203.0.113.5\nalias IN CNAME www\nok IN A 192.0.2.2\n";
     let _server = NameServer::primary(Kind::Bind, &namespace, directory.path(), &[PRIMARY], records).unwrap();
@@ -280,9 +280,9 @@ fn wrong_setups_are_reported_with_cause_and_remedy_before_anything_is_changed() 
     );
 }
 
+#[needs(root, "ip", "named")]
 #[test]
 fn a_zone_with_dnssec_keys_gets_a_note() {
-    needs!(ROOT, "ip", "named");
     for (records, notes) in
         [("", 0), ("@ IN DNSKEY 257 3 15 mZ1hC8Y0vWdb5z8bT1e5Yk0cQwq3lGHqj1H3m6N2X0s=", 1)]
     {

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use stead_deploy::servers::{Glibc, PROGRAM, UNIT_TEXT};
-use stead_test_needs::needs;
+use stead_test_attribute::needs;
 
 /// The highest allowed score of `systemd-analyze security`, times ten. Without most of its sandbox the unit
 /// scores 72.
@@ -27,9 +27,9 @@ fn run(program: &str, arguments: &[&str]) -> Output {
     ran.unwrap_or_else(|error| panic!("{program}: {error}"))
 }
 
+#[needs("systemd-analyze")]
 #[test]
 fn the_systemd_unit_is_valid_and_sandboxed() {
-    needs!("systemd-analyze");
     let here = tempfile::tempdir().unwrap();
     let unit = here.path().join("stead.service");
     // `systemd-analyze verify` requires that the program exists.

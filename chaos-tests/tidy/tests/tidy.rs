@@ -52,6 +52,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["stead-proto", "stead-node", "stead-deploy", "stead", "stead-sim", "stead-test-needs"],
     ),
     ("chaos-tests/needs", &[]),
+    ("chaos-tests/needs/attribute", &["stead-test-needs"]),
+    ("chaos-tests/needs/summary", &[]),
     ("chaos-tests/run", &[]),
     ("chaos-tests/sim", &["stead-proto"]),
     ("chaos-tests/tidy", &[]),
@@ -264,7 +266,13 @@ fn modules_named(file: &SourceFile) -> impl Iterator<Item = (&str, &str)> {
 
 /// A path that begins with the directory of its package.
 fn in_package(path: &str) -> &str {
-    path.strip_prefix("chaos-tests/").unwrap_or(path)
+    let nested = ["chaos-tests/needs/attribute/", "chaos-tests/needs/summary/"];
+    let parent = if nested.iter().any(|package| path.starts_with(package)) {
+        "chaos-tests/needs/"
+    } else {
+        "chaos-tests/"
+    };
+    path.strip_prefix(parent).unwrap_or(path)
 }
 
 fn is_test(path: &str) -> bool {

@@ -107,7 +107,7 @@ fn is_skipped(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_test_needs::needs;
+    use stead_test_attribute::needs;
 
     fn names(origin: &Origin, base: &Path) -> Result<Vec<String>, String> {
         read(origin, base).map(|tree| tree.files.into_keys().collect())
@@ -134,9 +134,9 @@ mod tests {
         assert!(names(&origin, base.path()).unwrap_err().contains("link"));
     }
 
+    #[needs("git")]
     #[test]
     fn a_repository_gives_its_committed_files_and_nothing_outside() {
-        needs!("git");
         let base = tempfile::tempdir().unwrap();
         let repository = Checkout(base.path().join("repository"));
         fs::create_dir_all(repository.0.join("nginx")).unwrap();

@@ -11,7 +11,6 @@ use std::{fs, thread};
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Lab, LabHost};
-use stead_test_needs::{NAMESPACES, needs};
 
 /// The program that the tests start inside the lab.
 pub const CHILD: &str = env!("CARGO_BIN_EXE_lab-child");
@@ -19,10 +18,9 @@ pub const CHILD: &str = env!("CARGO_BIN_EXE_lab-child");
 /// The tests measure time, so they must not run in parallel.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Runs a test's body, where necessary in a new process that is root of a user namespace.
+/// Runs a test's body while no other runs.
 pub fn in_lab(body: impl FnOnce()) {
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    needs!(NAMESPACES);
     body();
 }
 

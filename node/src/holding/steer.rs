@@ -102,11 +102,11 @@ fn chain(error: &dyn Error) -> String {
 mod tests {
     use super::*;
     use std::process::Command;
-    use stead_test_needs::needs;
+    use stead_test_attribute::needs;
 
+    #[needs("clang-14")]
     #[test]
     fn the_committed_object_is_what_the_source_compiles_to() {
-        needs!("clang-14");
         let directory = tempfile::tempdir().unwrap();
         let rebuilt = directory.path().join("steer.bpf.o");
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/holding/build");

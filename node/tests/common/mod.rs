@@ -26,7 +26,6 @@ use std::{
 use stead_node::sys::{now, packet_address};
 use stead_node::vip::rtnl::{Link, Rtnl};
 use stead_proto::time::{Instant, Span};
-use stead_test_needs::{ROOT, go_on};
 
 pub const HERE4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 pub const PEER4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
@@ -49,16 +48,8 @@ pub struct Bench {
     peer: File,
 }
 
-/// Runs `test` on a thread of its own, in fresh namespaces.
+/// Runs `test` on a thread of its own, in fresh namespaces. Needs root and `ip`.
 pub fn bench(test: impl FnOnce(&Bench) + Send + 'static) {
-    bench_with(&[], test);
-}
-
-/// Like [`bench()`], for a test that also needs `programs`.
-pub fn bench_with(programs: &[&str], test: impl FnOnce(&Bench) + Send + 'static) {
-    if !go_on(&[&[ROOT, "ip"], programs].concat()) {
-        return;
-    }
     let thread = thread::Builder::new().name("here".into()).spawn(|| test(&Bench::set_up())).unwrap();
     if let Err(panic) = thread.join() {
         std::panic::resume_unwind(panic);

@@ -3,6 +3,7 @@
 use super::common::PEER_MAC;
 use super::*;
 use std::net::Ipv6Addr;
+use stead_test_attribute::needs;
 
 /// One frame and what the gate has to do with it at egress and at ingress while the address is closed.
 struct Case {
@@ -12,6 +13,7 @@ struct Case {
     ingress_drops: bool,
 }
 
+#[needs(root, "ip")]
 #[test]
 fn each_kind_of_frame_is_judged_as_the_header_says_and_in_a_few_nanoseconds() {
     use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};

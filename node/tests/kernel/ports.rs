@@ -1,7 +1,7 @@
 //! The gate on ports of the host's own addresses, for endpoints that move by DNS.
 
 use super::{Bench, EXACT, Gate, config, in_ms};
-use crate::common::{HERE4, HERE6, PEER4, PEER6, bench_with};
+use crate::common::{HERE4, HERE6, PEER4, PEER6, bench};
 use std::{
     collections::BTreeSet,
     io::{ErrorKind, Read as _},
@@ -11,6 +11,7 @@ use std::{
 };
 use stead_node::kernel::gate::PacketGate as _;
 use stead_node::kernel::{gate::FallbackLevel, host_addresses::HostAddresses, reset_rule::ResetRule};
+use stead_test_attribute::needs;
 
 /// A placeholder for the endpoint's address; no machine has it.
 const NAME: &str = "100::7";
@@ -58,10 +59,11 @@ fn listeners() -> Vec<TcpListener> {
     [SITE, SSH].into_iter().flat_map(at).collect()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
     for level in EXACT {
-        bench_with(&["nft"], move |bench| {
+        bench(move |bench| {
             let (mut ports, _listeners) = (Ports::guard(bench, level), listeners());
             ResetRule::of("test-mesh").ensure_installed().unwrap();
             for address in OWN {
@@ -89,9 +91,10 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_port_closes_by_itself_and_the_other_servers_get_through() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         let (mut ports, _listeners) = (Ports::guard(bench, FallbackLevel::Tcx), listeners());
         ResetRule::of("test-mesh").ensure_installed().unwrap();
         ports.gate.set(ports.name, in_ms(50)).unwrap();
@@ -106,9 +109,10 @@ fn a_port_closes_by_itself_and_the_other_servers_get_through() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn without_nft_a_closed_port_is_silent_and_closed_all_the_same() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         let (_ports, _listeners) = (Ports::guard(bench, FallbackLevel::Tcx), listeners());
         for address in OWN {
             assert_eq!(visit(bench, address, SITE).map(drop), Err(ErrorKind::TimedOut), "{address}");
@@ -123,9 +127,10 @@ fn without_nft_a_closed_port_is_silent_and_closed_all_the_same() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn visitors_of_a_container_are_refused_as_well_and_datagrams_get_no_answer() {
-    bench_with(&["nft"], |bench| {
+    bench(|bench| {
         let mut ports = Ports::guard(bench, FallbackLevel::Tcx);
         ResetRule::of("test-mesh").ensure_installed().unwrap();
         let _container = TcpListener::bind((HERE4, 8_080)).unwrap();

@@ -1,6 +1,7 @@
 //! The kernel's program by itself: frames in, counters out.
 
 use super::*;
+use stead_test_attribute::needs;
 
 struct Program {
     object: aya::Ebpf,
@@ -53,6 +54,7 @@ impl Program {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn each_kind_of_frame_is_read_as_its_headers_say() {
     crate::common::bench(|_| {
@@ -144,38 +146,5 @@ fn each_kind_of_frame_is_read_as_its_headers_say() {
                 program.run("sensor_ingress", &frame[..length], 1);
             }
         }
-    });
-}
-
-#[test]
-fn the_program_takes_a_few_nanoseconds_a_packet() {
-    crate::common::bench(|_| {
-        let program = Program::load();
-        let data = |ipv6: bool, at: usize| {
-            let mut frame = Syn { payload: vec![0; 1_000], ..raw_syn(ipv6, 1) }.frame();
-            frame[at] = 0x10;
-            frame
-        };
-        let datagram = ethernet(PEER4.into(), &ip_packet(HERE4.into(), PEER4.into(), 17, &[0; 100]));
-        let cases = [
-            ("not IP", [&[2; 12][..], &[0x88, 0xcc], &[0; 50]].concat()),
-            ("TCP data, IPv4", data(false, 47)),
-            ("TCP data, IPv6", data(true, 67)),
-            ("UDP, IPv4", datagram),
-            ("SYN, IPv4, seen before", raw_syn(false, 1).frame()),
-            ("SYN, IPv6, seen before", raw_syn(true, 1).frame()),
-        ];
-        for (what, frame) in &cases {
-            // Take the minimum, since other load only adds time.
-            let side = |name| (0..10).map(|_| program.run(name, frame, 200_000)).min().unwrap();
-            println!(
-                "FIGURE sensor, {what}: egress {:?}, ingress {:?} per packet",
-                side("sensor_egress"),
-                side("sensor_ingress")
-            );
-        }
-        let fresh: Duration =
-            (0..20_000u16).map(|port| program.run("sensor_egress", &Syn::new(false, port).frame(), 1)).sum();
-        println!("FIGURE sensor, SYN, IPv4, never seen: egress {:?} per packet, cold", fresh / 20_000);
     });
 }

@@ -3,6 +3,7 @@
 use super::*;
 use stead_node::flood::sensors::RawSynLimit;
 use stead_proto::guard::{Prefix, Rate};
+use stead_test_attribute::needs;
 
 const RATE: Rate = Rate { per_second: 10, burst: 20 };
 
@@ -39,6 +40,7 @@ fn counted(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     egress
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn raw_syns_are_limited_by_the_kernel_alone() {
     for hook in [Hook::Tcx, Hook::Clsact] {
@@ -77,6 +79,7 @@ fn raw_syns_are_limited_by_the_kernel_alone() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn ordinary_and_exempt_syns_pass() {
     bench(|bench| {
@@ -116,6 +119,7 @@ fn limit_of(slack: u64) -> aya::maps::Array<aya::maps::MapData, [u64; 2]> {
         .expect("it is in the kernel")
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_cleared_limit_is_reported_and_restored() {
     bench(|_| {
@@ -132,6 +136,7 @@ fn a_cleared_limit_is_reported_and_restored() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_killed_agents_limit_stays_until_the_next_agent_takes_over() {
     goes_on(|killed, pinned| {
@@ -143,6 +148,7 @@ fn a_killed_agents_limit_stays_until_the_next_agent_takes_over() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_limit_also_survives_a_clean_exit() {
     goes_on(|ended, _| ended.leave());
@@ -182,6 +188,7 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_virtual_machine_on_a_bridge_is_no_raw_socket() {
     bench(|_| {
@@ -213,6 +220,7 @@ fn a_virtual_machine_on_a_bridge_is_no_raw_socket() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_header_torn_into_fragments_hides_no_syn() {
     bench(|_| {

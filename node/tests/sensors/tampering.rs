@@ -17,6 +17,7 @@ use std::{
     process::Command,
 };
 use stead_node::flood::sensors::{Hook, Sensor, Sensors};
+use stead_test_attribute::needs;
 
 const SIDES: [TcAttachType; 2] = [TcAttachType::Ingress, TcAttachType::Egress];
 
@@ -119,6 +120,7 @@ fn assert_all_see(bench: &Bench, sensors: &mut Sensors, when: &str) {
     assert_eq!((parts(&counted).0.syn.packet, parts(&counted).1), (100, 100), "{when}");
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_detached_program_is_reported_and_restored_without_touching_others() {
     bench(|bench| {
@@ -142,6 +144,7 @@ fn a_detached_program_is_reported_and_restored_without_touching_others() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn removed_rules_are_reported_and_restored_without_touching_others() {
     bench(|bench| {
@@ -164,6 +167,7 @@ fn removed_rules_are_reported_and_restored_without_touching_others() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_removed_filter_is_restored_without_touching_others() {
     bench(|bench| {

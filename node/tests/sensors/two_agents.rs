@@ -8,6 +8,7 @@ use super::{
 };
 use std::process::{Child, Command};
 use stead_node::flood::sensors::{Hook, Sensor, Sensors};
+use stead_test_attribute::needs;
 
 /// Each agent's BPF and nft counts for a hundred SYNs.
 fn counts_by_agent(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64)> {
@@ -22,6 +23,7 @@ fn counts_by_agent(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64
     sensors.iter_mut().map(counted).collect()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn both_agents_sensors_see_everything_and_go_on_when_the_other_ends() {
     for first_ends in [true, false] {
@@ -52,6 +54,7 @@ fn both_agents_sensors_see_everything_and_go_on_when_the_other_ends() {
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn with_clsact_the_second_agent_waits_for_the_first() {
     bench(|bench| {
@@ -88,23 +91,20 @@ impl Drop for Reaped {
     }
 }
 
-/// Not a test: the process that the next test kills.
+#[needs(root, "ip", "nft")]
 #[test]
-fn helper_that_watches() {
+fn the_filter_of_a_killed_agent_is_replaced() {
+    // The test starts itself again, as the agent that it kills.
     if std::env::var_os("STEAD_TEST_WATCHES").is_some() {
         let _sensors = Sensors::open_at("uplink", Hook::Clsact);
         loop {
             std::thread::park();
         }
     }
-}
-
-#[test]
-fn the_filter_of_a_killed_agent_is_replaced() {
     bench(|bench| {
         let filters = || super::tampering::run("tc filter show dev uplink egress");
         let helper = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "two_agents::helper_that_watches"])
+            .args(["--exact", "two_agents::the_filter_of_a_killed_agent_is_replaced"])
             .env("STEAD_TEST_WATCHES", "1")
             .spawn();
         let helper = Reaped(helper.unwrap());

@@ -12,6 +12,7 @@ use super::{
 use std::net::{IpAddr, SocketAddr};
 use stead_node::flood::sensors::{Sensor, Sensors};
 use stead_proto::telemetry::BySource;
+use stead_test_attribute::needs;
 
 /// Moves this host's addresses from the veth to a device stacked on it, which becomes the uplink.
 fn stack_uplink(bench: &Bench, kind: &str) {
@@ -67,6 +68,7 @@ fn check_each_way(bench: &Bench, sensors: &mut Sensors, through: &str, around: B
     }
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_bridge_as_uplink_is_seen_like_a_network_card_and_its_other_ports_are_not_this_host() {
     bench(|bench| {
@@ -93,6 +95,7 @@ fn a_bridge_as_uplink_is_seen_like_a_network_card_and_its_other_ports_are_not_th
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_device_above_the_uplink_hides_no_socket_and_may_be_the_uplink_itself() {
     bench(|bench| {
@@ -108,6 +111,7 @@ fn a_device_above_the_uplink_hides_no_socket_and_may_be_the_uplink_itself() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn an_uplink_recreated_between_two_readings_counts_from_zero() {
     bench(|bench| {
@@ -146,6 +150,7 @@ fn an_uplink_recreated_between_two_readings_counts_from_zero() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn reset_counters_keep_counting_from_zero() {
     bench(|bench| {

@@ -14,10 +14,11 @@ use stead_node::flood::syn_limit::{
     rules::FallbackLevel,
 };
 use stead_proto::guard::{GuardPolicy, Rate};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const ALL: u64 = (PACE * SECONDS) as u64;
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() {
     on_a_wire(|peer, index| {
@@ -63,6 +64,7 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_second_agent_that_ends_leaves_the_first_one_its_limit() {
     on_a_wire(|_, index| {
@@ -75,10 +77,10 @@ fn a_second_agent_that_ends_leaves_the_first_one_its_limit() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn an_unprivileged_user_cannot_block_the_limit() {
     // An unprivileged user namespace has no second user.
-    needs!(ROOT);
     on_a_wire(|_, index| {
         const NOBODY: libc::uid_t = 65_534;
         let squatter = thread::spawn(move || {

@@ -10,6 +10,7 @@ use stead_node::flood::syn_limit::{
     rules::FallbackLevel,
 };
 use stead_proto::guard::GuardPolicy;
+use stead_test_attribute::needs;
 
 const ALL: u64 = (PACE * SECONDS) as u64;
 
@@ -43,6 +44,7 @@ fn assert_limited(peer: &Peer, index: u32, way: Way, when: &str) {
     assert!((1..=TRICKLE_MAX).contains(&passed), "{when}, {way:?}: {passed} passed");
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
     on_a_wire(|peer, _| {
@@ -86,6 +88,7 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn the_limit_follows_a_renamed_or_recreated_uplink() {
     on_a_wire(|peer, index| {
@@ -117,6 +120,7 @@ fn the_limit_follows_a_renamed_or_recreated_uplink() {
     });
 }
 
+#[needs(namespaces, "ip", "nft")]
 #[test]
 fn a_deleted_uplinks_limit_does_not_apply_to_its_replacement() {
     on_a_wire(|peer, index| {

@@ -6,6 +6,7 @@ use rustix::thread::UnshareFlags;
 use std::process::Child;
 use stead_node::flood::sensors::Sensors;
 use stead_proto::telemetry::KernelTcp;
+use stead_test_attribute::needs;
 
 /// The public port. The container listens on [`PORT`].
 const PUBLISHED: u16 = 80;
@@ -163,6 +164,7 @@ fn assert_protected(bench: &Bench) {
     open.iter().for_each(|stream| echo(stream, &[7; 20_000]));
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_port_that_nftables_rules_publish_is_protected() {
     site_alone(|bench| {
@@ -172,9 +174,9 @@ fn a_port_that_nftables_rules_publish_is_protected() {
     });
 }
 
+#[needs(root, "iptables", "ip", "nft")]
 #[test]
 fn a_port_that_iptables_rules_publish_is_protected() {
-    stead_test_needs::needs!("iptables");
     site_alone(|bench| {
         let _container = Container::start();
         assert!(Command::new("sh").args(["-efc", WITH_IPTABLES]).status().unwrap().success());
@@ -182,6 +184,7 @@ fn a_port_that_iptables_rules_publish_is_protected() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_handshake_with_a_container_survives_any_change_of_the_proxy() {
     for loose in ["1", "0"] {

@@ -1,7 +1,9 @@
 //! Hosts that lack something, or have rules of their own.
 
 use super::*;
+use stead_test_attribute::needs;
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn the_proxy_does_not_admit_clients_that_the_firewall_blocks() {
     site(|bench| {
@@ -28,6 +30,7 @@ fn counted(name: &str) -> u64 {
     listed.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse().unwrap()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
     site_alone(|bench| {
@@ -64,6 +67,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_proxy_that_blocks_all_visitors_is_turned_off() {
     site_alone(|bench| {
@@ -92,6 +96,7 @@ fn a_proxy_that_blocks_all_visitors_is_turned_off() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn cookies_are_enabled_and_restored_unless_changed_meanwhile() {
     site(|_| {
@@ -125,6 +130,7 @@ fn forbid_cookies() {
     mount_remount("/proc/sys/net", MountFlags::BIND | MountFlags::RDONLY, "").unwrap();
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn without_cookies_the_proxy_restores_service() {
     site_alone(|bench| {
@@ -164,6 +170,7 @@ fn replace_nft(script: &str) {
     mount_bind(&fake, nft.expect("nftables is installed")).unwrap();
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn without_synproxy_cookies_are_used_with_a_warning() {
     site_alone(|bench| {
@@ -188,6 +195,7 @@ fn without_synproxy_cookies_are_used_with_a_warning() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_hung_nft_does_not_hang_the_proxy() {
     site(|_| {

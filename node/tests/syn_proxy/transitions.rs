@@ -1,6 +1,7 @@
 //! Connections survive turning the SYN proxy on and off, and the agent's exit.
 
 use super::*;
+use stead_test_attribute::needs;
 
 /// All other tables, and the sysctls that a SYN proxy setup might change.
 fn others_rules() -> String {
@@ -64,12 +65,14 @@ fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
     assert!(!rules_of_all().contains("stead_shield"), "nothing is left behind");
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn toggling_the_proxy_fails_no_request_or_download() {
     site(|bench| assert_no_disruption(bench, "no firewall, no flood", false));
     site_alone(|bench| assert_no_disruption(bench, "no firewall, flood", true));
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn toggling_the_proxy_disrupts_nothing_behind_a_strict_firewall() {
     let strict = |loose: &'static str, flooded| {
@@ -83,6 +86,7 @@ fn toggling_the_proxy_disrupts_nothing_behind_a_strict_firewall() {
     site(strict("0", false));
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
     site(|bench| {
@@ -115,6 +119,7 @@ fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
     site(|bench| {
@@ -131,6 +136,7 @@ fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn enabling_checks_the_port_count_and_is_idempotent() {
     site(|_| {
@@ -156,6 +162,7 @@ fn enabling_checks_the_port_count_and_is_idempotent() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn enabling_is_quick_with_thousands_of_connections() {
     site(|bench| {
@@ -202,6 +209,7 @@ fn scales_of(stream: &TcpStream) -> String {
     text.split_whitespace().find(|word| word.starts_with("wscale:")).unwrap_or("none").to_owned()
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_handshake_survives_any_change_of_the_proxy() {
     site(|bench| {
@@ -243,6 +251,7 @@ fn a_handshake_survives_any_change_of_the_proxy() {
     });
 }
 
+#[needs(root, "ip", "nft")]
 #[test]
 fn a_dial_that_was_lost_is_tried_again() {
     site(|bench| {

@@ -6,14 +6,14 @@
 
 use stead_deploy::lab::LabHost;
 use stead_lab::adversary::{address_hijack, break_in};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use super::hostile::night;
 
 /// Takes four minutes, most of them waiting.
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn taking_the_address_of_a_server_that_is_down_does_not_get_it_isolated() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     night(3, |night| {
         let stage = night.stage();
         let _servers = break_in::Servers::start(stage).unwrap_or_else(|error| panic!("{error:#}"));

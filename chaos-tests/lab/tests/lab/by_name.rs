@@ -11,7 +11,7 @@ use stead_lab::bad_input::command_line;
 use stead_lab::failover::NamedMesh;
 use stead_lab::name_servers::Kind;
 use stead_proto::routing::Progress;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -93,9 +93,9 @@ fn play() -> anyhow::Result<()> {
     Ok(std::fs::remove_dir_all(directory)?)
 }
 
+#[needs(root, "named", "nft")]
 #[test]
 fn a_name_follows_its_endpoint_and_the_other_servers_refuse_visitors() {
-    needs!(ROOT, "named", "nft");
     play().unwrap_or_else(|error| panic!("{error:#}"));
 }
 
@@ -122,8 +122,8 @@ fn play_with_tiebreaker() -> anyhow::Result<()> {
     Ok(std::fs::remove_dir_all(directory)?)
 }
 
+#[needs(root, "named", "nft")]
 #[test]
 fn two_servers_with_a_tiebreaker_survive_the_loss_of_either() {
-    needs!(ROOT, "named", "nft");
     play_with_tiebreaker().unwrap_or_else(|error| panic!("{error:#}"));
 }

@@ -16,7 +16,7 @@ use stead_lab::name_servers::{HOST, Kind, NameServer, access};
 use stead_lab::providers::TOKEN;
 use stead_node::dns::NameServers;
 use stead_proto::order::Act;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A holder checks the route every 20 s.
@@ -122,9 +122,9 @@ fn play() -> anyhow::Result<()> {
     Ok(std::fs::remove_dir_all(directory)?)
 }
 
+#[needs(root, "named", "nft", "ip")]
 #[test]
 fn a_provider_routes_the_address_to_the_holder_with_dns_as_fallback() {
-    needs!(ROOT, "named", "nft", "ip");
     play().unwrap_or_else(|error| panic!("{error:#}"));
 }
 
@@ -148,8 +148,8 @@ fn fence() -> anyhow::Result<()> {
     Ok(std::fs::remove_dir_all(directory)?)
 }
 
+#[needs(root, "nft", "ip")]
 #[test]
 fn the_provider_powers_an_isolated_server_off() {
-    needs!(ROOT, "nft", "ip");
     fence().unwrap_or_else(|error| panic!("{error:#}"));
 }

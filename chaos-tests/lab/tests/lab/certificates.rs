@@ -19,16 +19,16 @@ use stead_proto::codec::versions::MeshVersion;
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::report::certificates::Condition;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 const PATIENCE: Duration = Duration::from_secs(100);
 const ADDED: usize = 3;
 const CA_HOST: LabHost = LabHost::Node(4);
 
+#[needs(root, "named", "pebble", "openssl")]
 #[test]
 fn certificates_are_issued_renewed_served_and_revoked() {
-    needs!(ROOT, "named", "pebble", "openssl");
     let files = tempfile::tempdir().unwrap();
     let program = clock::with_clock(STEAD.as_ref(), files.path()).unwrap();
     let mut scene = TestMesh::launch_with_spare_hosts(program.to_str().unwrap(), 3, 2, &[]).unwrap();

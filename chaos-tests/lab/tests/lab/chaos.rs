@@ -4,15 +4,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::process::Command;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The number of faults, each of a different kind.
 const FAULTS: &str = "15";
 
 /// Uses its own process, because the small disks must be mounted before any other thread runs.
+#[needs(root)]
 #[test]
 fn faults_at_random_never_make_two_serve_and_leave_nothing_behind() {
-    needs!(ROOT);
     let program = env!("CARGO_BIN_EXE_lab");
     let arguments = ["chaos", "--faults", FAULTS, "--seed", "1", "--nodes", "3", "--json"];
     let output = Command::new(program).args(arguments).output().expect("the program starts");

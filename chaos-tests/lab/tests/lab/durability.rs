@@ -11,13 +11,13 @@ use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_lab::ledger::{Ledger, Moved, Pace, keep_submitting};
 use stead_proto::id::{Name, NodeId};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
+#[needs(root)]
 #[test]
 fn acknowledged_commands_survive_a_crash_of_all_nodes() {
-    needs!(ROOT);
     let rounds: u64 = std::env::var("STEAD_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
     let directory = scratch(&std::env::temp_dir()).expect("a directory for the mesh");
     let program = env!("CARGO_BIN_EXE_stead_under_test").into();

@@ -8,7 +8,7 @@ use stead::demo::lab_mesh::scratch;
 use stead_lab::flood::flooder::Way;
 use stead_lab::flood::{AgentFault, FloodLab, FloodRun, Scenario, Served, play_honest, play_inbound};
 use stead_sim::traffic::profile::PROFILES;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// Allows for other load on the machine; the benchmark is stricter.
 const THROTTLED_MS_MAX: u64 = 1_000;
@@ -49,9 +49,9 @@ fn flood(scene: &mut FloodLab, node: usize, way: Way) -> FloodRun {
     play
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_flood_from_any_socket_is_throttled_reported_to_peers_and_recorded() {
-    needs!(ROOT, "nft");
     let mut night = Night::begin();
     let nodes = night.scene().nodes().unwrap();
     let ways = [Way::Raw, Way::Tcp, Way::Bypass];
@@ -75,21 +75,21 @@ fn strike(name: &str) {
     night.end();
 }
 
+#[needs(root, "nft")]
 #[test]
 fn only_the_limit_leaves_a_host_whose_agent_is_gone_and_its_site_goes_on() {
-    needs!(ROOT, "nft");
     strike("killed-answered-other");
 }
 
+#[needs(root, "nft")]
 #[test]
 fn an_agent_that_restarts_in_the_middle_of_a_flood_goes_on_limiting_and_loses_no_count() {
-    needs!(ROOT, "nft");
     strike("restarted-silent-holder");
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_flooded_endpoint_serves_stays_where_it_is_and_nobody_is_accused() {
-    needs!(ROOT, "nft");
     let mut night = Night::begin();
     let run = play_inbound(night.scene(), Served::ByStead, 3_000).unwrap();
     println!("{run:?}");
@@ -97,9 +97,9 @@ fn a_flooded_endpoint_serves_stays_where_it_is_and_nobody_is_accused() {
     night.end();
 }
 
+#[needs(root, "nft")]
 #[test]
 fn the_busiest_honest_traffic_is_not_confirmed_as_a_flood() {
-    needs!(ROOT, "nft");
     let mut night = Night::begin();
     let busy = ["crawler", "database outage", "uptime monitor"];
     let number = |name: &&str| PROFILES.iter().position(|profile| profile.name == *name).unwrap();

@@ -19,7 +19,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::limits::LEASE_MAX;
 use stead_proto::order::Act;
 use stead_sim::rng::Rng;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 const PORT: u16 = FREE_PORTS[0];
@@ -44,9 +44,9 @@ fn play(serve: Serve, steps: &[Step]) {
     lab.end().unwrap();
 }
 
+#[needs(root, "named", "nft", "ip")]
 #[test]
 fn a_forwarded_connection_behaves_like_a_direct_one() {
-    needs!(ROOT, "named", "nft", "ip");
     play(
         Serve::One,
         &[
@@ -62,9 +62,9 @@ fn a_forwarded_connection_behaves_like_a_direct_one() {
     );
 }
 
+#[needs(root, "named", "nft")]
 #[test]
 fn forwarding_follows_faults_and_never_reaches_a_server_without_the_lease() {
-    needs!(ROOT, "named", "nft");
     play(
         Serve::One,
         &[
@@ -78,9 +78,9 @@ fn forwarding_follows_faults_and_never_reaches_a_server_without_the_lease() {
     );
 }
 
+#[needs(root, "named", "nft")]
 #[test]
 fn all_servers_serve_and_a_drained_one_loses_no_request() {
-    needs!(ROOT, "named", "nft");
     play(Serve::All, &[a_drained_server_finishes_and_forwards, a_broken_path_resets_a_download]);
 }
 

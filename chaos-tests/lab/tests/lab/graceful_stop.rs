@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The longest allowed lease, so that a takeover after expiry is clearly slower than one after a release.
 const LEASE: Duration = Duration::from_secs(3);
@@ -23,9 +23,9 @@ impl Drop for Files {
     }
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_that_is_asked_to_stop_is_succeeded_long_before_its_lease_would_end() {
-    needs!(ROOT);
     let files = Files(scratch(&std::env::temp_dir()).unwrap());
     let cast = LabMeshSpec {
         nodes: 3,

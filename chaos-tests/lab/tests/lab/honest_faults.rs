@@ -7,14 +7,14 @@ use std::path::Path;
 use stead::demo::lab_mesh::scratch;
 use stead_lab::adversary::{MalwareLab, Role};
 use stead_lab::benign_fault::{BenignFault, bystander, clock, run_benign_fault};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
+#[needs(root, "nft")]
 #[test]
 fn no_fault_causes_an_isolation_and_a_hostile_node_is_still_isolated_afterwards() {
-    needs!(ROOT, "nft");
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let files = scratch(&parent).expect("a directory for the mesh");
     let program = clock::with_clock(Path::new(PROGRAM), &parent).expect("a C compiler makes the clock");

@@ -6,23 +6,23 @@
 use std::time::Duration;
 
 use stead_lab::lab::host::{HostLab, access, break_in, firewall, ordinary};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 fn lab() -> HostLab {
     HostLab::begin(env!("CARGO_BIN_EXE_stead_under_test"), "/".as_ref()).unwrap()
 }
 
+#[needs(root, "nft", "sshd", "pg_lsclusters")]
 #[test]
 fn a_break_in_fails_at_the_firewall_and_is_reported_without_one() {
-    needs!(ROOT, "nft", "sshd", "pg_lsclusters");
     let mut lab = lab();
     let victim = break_in::enter(&mut lab).unwrap();
     println!("FIGURE notified after {:.2?}", break_in::stay(&mut lab, victim).unwrap());
 }
 
+#[needs(root, "sshd", "systemd-analyze")]
 #[test]
 fn ordinary_changes_cause_no_alarm() {
-    needs!(ROOT, "sshd", "systemd-analyze");
     let mut lab = lab();
     for (name, script) in ordinary::WITHOUT_NETWORK {
         assert_eq!(ordinary::alarms(&mut lab, 0, script).unwrap(), [""; 0], "{name}");
@@ -31,9 +31,9 @@ fn ordinary_changes_cause_no_alarm() {
     ordinary::announced_changes(&mut lab, 0).unwrap();
 }
 
+#[needs(root, "nft", "sshd")]
 #[test]
 fn no_rules_lock_the_operator_out_for_longer_than_their_trial() {
-    needs!(ROOT, "nft", "sshd");
     let mut lab = HostLab::begin(env!("CARGO_BIN_EXE_stead_under_test"), "/".as_ref()).unwrap();
     assert_eq!(firewall::wrong_rules(&lab).unwrap(), [15, 5]);
     firewall::failed_trial(&lab).unwrap();
@@ -41,9 +41,9 @@ fn no_rules_lock_the_operator_out_for_longer_than_their_trial() {
     firewall::missing_nft(&mut lab).unwrap();
 }
 
+#[needs(root, "nft", "sshd")]
 #[test]
 fn the_firewall_outlasts_other_programs_and_its_agent_and_bans_only_attackers() {
-    needs!(ROOT, "nft", "sshd");
     let mut lab = lab();
     firewall::suggested_rules(&lab).unwrap();
     let open = firewall::disturbances(&mut lab).unwrap();
@@ -52,9 +52,9 @@ fn the_firewall_outlasts_other_programs_and_its_agent_and_bans_only_attackers() 
     firewall::guessed_passwords(&mut lab).unwrap();
 }
 
+#[needs(root, "nft", "sshd")]
 #[test]
 fn a_lockout_an_unnamed_port_and_an_sshd_that_admits_everybody_are_notified() {
-    needs!(ROOT, "nft", "sshd");
     let mut lab = HostLab::begin_in_public(env!("CARGO_BIN_EXE_stead_under_test"), "/".as_ref()).unwrap();
     println!("FIGURE notified after {:.1?}", access::play(&mut lab).unwrap());
 }

@@ -17,7 +17,7 @@ use stead_lab::adversary::{
     rejoin_attempts,
 };
 use stead_lab::bad_input::command_line;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
@@ -31,7 +31,6 @@ pub(super) fn night(nodes: u8, play: impl FnOnce(&mut MalwareLab)) {
 
 /// The same with another binary.
 fn night_of(program: &Path, nodes: u8, play: impl FnOnce(&mut MalwareLab)) {
-    needs!(ROOT, "nft");
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let files = scratch(&parent).expect("a directory for the mesh");
     let mut night = MalwareLab::begin(program, &files, nodes).unwrap_or_else(|error| panic!("{error:#}"));
@@ -60,6 +59,7 @@ fn lies(nodes: u8, liars: &[usize]) {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_follower_that_floods_is_isolated_by_all() {
     night(3, |night| {
@@ -67,6 +67,7 @@ fn a_follower_that_floods_is_isolated_by_all() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn an_isolated_node_cannot_get_back_in() {
     night(3, |night| {
@@ -84,6 +85,7 @@ fn an_isolated_node_cannot_get_back_in() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_holder_that_floods_is_isolated_and_the_site_is_served_elsewhere() {
     night(3, |night| {
@@ -91,6 +93,7 @@ fn a_holder_that_floods_is_isolated_and_the_site_is_served_elsewhere() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_leader_that_floods_is_isolated_and_replaced() {
     night(3, |night| {
@@ -135,6 +138,7 @@ fn asked(night: &mut MalwareLab, arguments: &[&str]) -> String {
     told.text
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_leader_of_five_that_floods_is_isolated() {
     night(5, |night| {
@@ -142,16 +146,19 @@ fn a_leader_of_five_that_floods_is_isolated() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn false_accusations_spam_and_impersonation_by_one_of_three_have_no_effect() {
     lies(3, &[2]);
 }
 
+#[needs(root, "nft")]
 #[test]
 fn false_statements_by_two_of_five_have_no_effect() {
     lies(5, &[3, 4]);
 }
 
+#[needs(root, "nft")]
 #[test]
 fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
     night(3, |night| {
@@ -161,6 +168,7 @@ fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
     night(3, |night| {
@@ -172,9 +180,9 @@ fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
 }
 
 /// Takes three minutes, because peers check a host key only that rarely when nothing else is suspicious.
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served_elsewhere() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     night(3, |night| {
         let stage = night.stage();
         let mut servers = break_in::Servers::start(stage).unwrap_or_else(|error| panic!("{error:#}"));
@@ -190,6 +198,7 @@ fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn an_isolated_node_is_fenced_even_if_the_fence_command_fails_once() {
     night(3, |night| {
@@ -204,6 +213,7 @@ fn an_isolated_node_is_fenced_even_if_the_fence_command_fails_once() {
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn who_leads_and_leaves_orders_undone_is_overruled_and_who_serves_and_tells_nothing_serves_no_more() {
     let directory = tempfile::tempdir().unwrap();
@@ -223,6 +233,7 @@ fn who_leads_and_leaves_orders_undone_is_overruled_and_who_serves_and_tells_noth
     });
 }
 
+#[needs(root, "nft")]
 #[test]
 fn a_leader_that_leaves_the_isolation_of_another_out_of_the_log_is_overruled() {
     let directory = tempfile::tempdir().unwrap();

@@ -17,7 +17,7 @@ use stead_lab::bad_input::{Intruder, TestMesh, command_line, intruder};
 use stead_lab::benign_fault::clock;
 use stead_proto::admin::Status;
 use stead_proto::id::NodeId;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The binary for every node and for the operator.
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
@@ -159,9 +159,9 @@ fn assert_says(told: &str, texts: &[&str]) {
 
 const B: usize = 1;
 
+#[needs(root)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_its_name() {
-    needs!(ROOT);
     let (mut scene, evicted) = tokio::task::block_in_place(|| {
         let mut scene = raised(3, 0);
         let home = scene.home(B).unwrap();
@@ -277,9 +277,9 @@ fn a_drill_that_is_cut_short_brings_the_endpoint_back(scene: &mut TestMesh) {
     assert!(!open.to_string().contains("\"drill\""), "{open}");
 }
 
+#[needs(root)]
 #[test]
 fn a_mesh_grows_to_four_and_removes_its_leader_while_sites_are_applied() {
-    needs!(ROOT);
     const D: usize = 3;
     let files = tempfile::tempdir().unwrap();
     let program = clock::with_clock(STEAD.as_ref(), files.path()).unwrap();
@@ -359,9 +359,9 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
+#[needs(root)]
 #[test]
 fn the_last_of_three_recovers_the_mesh_and_the_old_majority_cannot_rejoin() {
-    needs!(ROOT);
     const A: usize = 0;
     const C: usize = 2;
     const D: usize = 3;
@@ -400,9 +400,9 @@ fn the_last_of_three_recovers_the_mesh_and_the_old_majority_cannot_rejoin() {
     apply(&scene, "retry_after = \"124s\"", "retry_after = \"125s\"");
 }
 
+#[needs(root)]
 #[test]
 fn two_of_five_recover_from_the_longer_log_and_the_old_majority_cannot_rejoin() {
-    needs!(ROOT);
     const A: usize = 0;
     const LOST: [usize; 3] = [1, 2, 3];
     const E: usize = 4;

@@ -12,7 +12,7 @@ use recipients::{HOOK_PORT, MAIL_PORT, Received, Recipients, times};
 use serde_json::Value;
 use stead_deploy::lab::LabHost;
 use stead_lab::bad_input::TestMesh;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 use stead_tidy as documents;
 
 /// The binary for every node and for the operator.
@@ -84,9 +84,9 @@ fn kill_leader(scene: &mut TestMesh) -> usize {
     leader
 }
 
+#[needs(root, "aiosmtpd")]
 #[test]
 fn after_a_leader_crash_a_notification_is_delivered_once_or_twice() {
-    needs!(ROOT, "aiosmtpd");
     let (mut scene, recipients) = scene("ok");
     name_recipients(&scene, &hook_and_mail());
     let (code, tried) = notify(&scene, &["--test"]);
@@ -135,9 +135,9 @@ fn after_a_leader_crash_a_notification_is_delivered_once_or_twice() {
     }
 }
 
+#[needs(root, "aiosmtpd")]
 #[test]
 fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
-    needs!(ROOT, "aiosmtpd");
     let (mut scene, recipients) = scene("down");
     let unsafe_ways = format!(
         "[notify.closed]\nwebhook = \"http://{{ip}}:9/\"\n\

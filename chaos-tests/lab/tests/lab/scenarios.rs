@@ -12,7 +12,7 @@ use stead_deploy::lab::overlap::Report;
 use stead_lab::failover::{FailoverLab, Scenario};
 use stead_node::vip::{announce::Announcer, rtnl::Rtnl};
 use stead_proto::time::Span;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// Allows for builds and other tests on the same machine; the benchmark is stricter.
 const OUTAGE_MAX: Span = Span::from_ms(4_000);
@@ -59,16 +59,16 @@ fn impostor(rehearsal: &mut FailoverLab) -> Report {
     rehearsal.verdict().unwrap()
 }
 
+#[needs(root)]
 #[test]
 fn whatever_happens_the_site_is_served_again_and_never_by_two() {
-    needs!(ROOT);
     play_all(Family::Ip4);
 }
 
 /// The nodes connect over IPv6, too.
+#[needs(root)]
 #[test]
 fn the_same_holds_over_ipv6() {
-    needs!(ROOT);
     play_all(Family::Ip6);
 }
 
@@ -87,9 +87,9 @@ fn play_all(family: Family) {
 }
 
 /// In two-voter mode, the node that may not hold alone can still serve.
+#[needs(root)]
 #[test]
 fn of_two_servers_the_other_one_serves_what_the_holder_cannot() {
-    needs!(ROOT);
     let (mut rehearsal, files) = rehearsal(2, None, Family::Ip4);
     let stage = rehearsal.stage();
     let alone = |stage: &mut LabMesh| {
@@ -108,9 +108,9 @@ fn of_two_servers_the_other_one_serves_what_the_holder_cannot() {
 }
 
 /// Without the kernel gate a duplicate address answers. This proves that the oracle can fail.
+#[needs(root)]
 #[test]
 fn an_impostor_without_a_gate_is_seen() {
-    needs!(ROOT);
     let (mut rehearsal, files) = rehearsal(3, Some("lifetime"), Family::Ip4);
     let report = impostor(&mut rehearsal);
     println!("{report}");
@@ -119,9 +119,9 @@ fn an_impostor_without_a_gate_is_seen() {
     std::fs::remove_dir_all(files).expect("the files go");
 }
 
+#[needs(root)]
 #[test]
 fn an_impostor_behind_the_gate_is_silent() {
-    needs!(ROOT);
     let (mut rehearsal, files) = rehearsal(3, None, Family::Ip4);
     let report = impostor(&mut rehearsal);
     assert!(report.is_clean() && !report.addresses.is_empty(), "{report}");

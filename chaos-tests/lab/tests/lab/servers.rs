@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use stead_lab::deploy_walk::{domain_walk, first_walk, interrupted_walk, two_operators, upgrade_walk};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
@@ -14,39 +14,39 @@ fn walk<T>(play: impl FnOnce(&Path, &Path) -> anyhow::Result<T>) -> T {
     play(Path::new(PROGRAM), directory.path()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn three_servers_and_a_witness_become_a_mesh_and_a_second_run_changes_nothing() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     let (first, again) = walk(first_walk);
     println!("{first:?}, again {again:?}");
     assert!(first.as_secs() < 180, "{first:?}");
 }
 
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn a_deployment_that_is_interrupted_goes_on_from_there() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     let interrupted = walk(|program, directory| interrupted_walk(program, directory, 9));
     println!("interrupted {interrupted} times");
     assert!(interrupted > 3, "{interrupted}");
 }
 
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn an_upgrade_goes_from_server_to_server_and_a_broken_binary_is_rolled_back() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     let upgraded = walk(upgrade_walk);
     println!("{upgraded:?}");
     assert!(upgraded.outage.as_ms() <= 1_000 && upgraded.broken.1.as_ms() <= 1_000, "{upgraded:?}");
 }
 
+#[needs(root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn two_operators_at_once_make_one_mesh() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen");
     walk(two_operators);
 }
 
+#[needs(root, "nft", "sshd", "ssh-keygen", "named")]
 #[test]
 fn two_rented_servers_and_a_domain_take_the_commands_of_the_readme() {
-    needs!(ROOT, "nft", "sshd", "ssh-keygen", "named");
     let took = walk(domain_walk);
     println!("the domain points to the other server after {took:?}");
 }

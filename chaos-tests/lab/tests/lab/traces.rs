@@ -14,7 +14,7 @@ use collector::{Received, Spans, collect};
 use stead_deploy::lab::LabHost;
 use stead_lab::bad_input::TestMesh;
 use stead_proto::order::Act;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 /// The standard OTLP/HTTP port.
@@ -50,9 +50,9 @@ fn shared(spans: &Spans, fits: impl Fn(&Received) -> bool) -> Option<Vec<Receive
     traces.into_values().find(|trace| trace.iter().any(&fits) && nodes(trace) >= 2)
 }
 
+#[needs(root)]
 #[test]
 fn a_takeover_and_a_command_each_form_one_trace_across_nodes() {
-    needs!(ROOT);
     let (mut scene, spans) = scene();
     let leader = scene.stage.until("a leader", DELIVERED_WITHIN, |stage| stage.leader()).unwrap();
     scene.commit((leader + 1) % 3, &Act::TryNotices).unwrap();

@@ -5,7 +5,7 @@ use serde_json::Value;
 use stead_lab::lab::database::DatabaseLab;
 use stead_lab::lab::database::backup::PASSWORD_FILE;
 use stead_proto::backup::BackupStep;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use crate::databases::{PROGRAM, run};
 
@@ -13,9 +13,9 @@ use crate::databases::{PROGRAM, run};
 const PATIENT: &str = "--timeout 300s";
 const SUM: &str = "select count(*), sum(number) from entries";
 
+#[needs(root, "pg_lsclusters", "restic")]
 #[test]
 fn a_backup_is_proven_and_restored_with_and_without_stead() {
-    needs!(ROOT, "pg_lsclusters", "restic");
     run(|lab| {
         let sum = fill(lab)?;
         lab.back_up(|spec| {
@@ -58,9 +58,9 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
     });
 }
 
+#[needs(root, "pg_lsclusters", "restic")]
 #[test]
 fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
-    needs!(ROOT, "pg_lsclusters", "restic");
     run(|lab| {
         fill(lab)?;
         lab.write_password(2)?;
@@ -128,9 +128,9 @@ fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
     });
 }
 
+#[needs(root, "pg_lsclusters", "restic")]
 #[test]
 fn a_hostile_server_can_neither_delete_nor_poison_a_backup() {
-    needs!(ROOT, "pg_lsclusters", "restic");
     run(|lab| {
         fill(lab)?;
         lab.write_password(2)?;

@@ -11,13 +11,13 @@ use stead_lab::lab::database::fault::{Fault, Second, play};
 use stead_lab::lab::database::{APPLICATION, DATA, DatabaseLab, Disks, Part};
 use stead_node::database::Session;
 use stead_proto::site::database::{Alone, Engine};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
+#[needs(root, "pg_lsclusters")]
 #[test]
 fn a_database_survives_its_servers_without_losing_a_commit() {
-    needs!(ROOT, "pg_lsclusters");
     run(|lab| {
         lab.apply(Alone::Write)?;
         let checker = Checker::start(lab)?;
@@ -38,9 +38,9 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
     });
 }
 
+#[needs(root, "pg_lsclusters", "dockerd", "restic")]
 #[test]
 fn a_database_in_a_container_fails_over_and_is_backed_up() {
-    needs!(ROOT, "pg_lsclusters", "dockerd", "restic");
     run(|lab| {
         lab.use_containers()?;
         lab.apply(Alone::Write)?;
@@ -53,9 +53,9 @@ fn a_database_in_a_container_fails_over_and_is_backed_up() {
     });
 }
 
+#[needs(root, "pg_lsclusters")]
 #[test]
 fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
-    needs!(ROOT, "pg_lsclusters");
     run(|lab| {
         let set = |lab: &mut DatabaseLab, value| {
             lab.sql(0, &format!("alter role shop set synchronous_commit = {value}"))
@@ -106,9 +106,9 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
     });
 }
 
+#[needs(root, "pg_lsclusters")]
 #[test]
 fn a_copy_that_cannot_work_says_why_or_is_replaced() {
-    needs!(ROOT, "pg_lsclusters");
     run(|lab| {
         lab.replace_program(1, "getconf", "echo glibc 2.0")?;
         lab.apply_steady()?;

@@ -5,15 +5,15 @@ use stead_lab::lab::database::DatabaseLab;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_proto::site::files::{FilesKind, FilesSpec};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use crate::databases::run;
 
 const UPLOADS: &str = "/run/database/uploads";
 
+#[needs(root, "pg_lsclusters", "restic")]
 #[test]
 fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
-    needs!(ROOT, "pg_lsclusters", "restic");
     run(|lab| {
         let name: Name = "uploads".parse()?;
         let spec = FilesSpec {
@@ -64,9 +64,9 @@ fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
     });
 }
 
+#[needs(root, "pg_lsclusters", "restic", "sqlite3")]
 #[test]
 fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
-    needs!(ROOT, "pg_lsclusters", "restic", "sqlite3");
     run(|lab| {
         let (name, kind): (Name, _) = ("shop".parse()?, FilesKind::Sqlite { endpoint: "www".parse()? });
         let spec = FilesSpec {

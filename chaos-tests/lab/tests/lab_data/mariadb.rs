@@ -9,13 +9,13 @@ use stead_lab::lab::database::fault::{Fault, Second, play};
 use stead_lab::lab::database::{DatabaseLab, MARIADB_APPLICATION, Part};
 use stead_proto::incident::IncidentKind;
 use stead_proto::site::database::{Alone, Engine};
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use crate::databases::run_with;
 
+#[needs(root, "mariadbd")]
 #[test]
 fn mariadb_survives_its_servers_without_losing_a_commit() {
-    needs!(ROOT, "mariadbd");
     run_with(Engine::MariaDb, |lab| {
         lab.sql(0, "create table old (n int) engine = MyISAM")?;
         lab.server(1)?.shell("mariadb-install-db --skip-test-db --auth-root-socket-user=mysql > /dev/null; touch \"$PGDATA/precious\"")?;
@@ -33,9 +33,9 @@ fn mariadb_survives_its_servers_without_losing_a_commit() {
     });
 }
 
+#[needs(root, "mariadbd", "restic")]
 #[test]
 fn a_mariadb_copy_that_has_forgotten_a_commit_is_not_promoted_and_a_backup_is_proven() {
-    needs!(ROOT, "mariadbd", "restic");
     run_with(Engine::MariaDb, |lab| {
         lab.apply_steady()?;
         ensure!(lab.until_protected()? == [0, 1]);

@@ -7,7 +7,8 @@ use stead_lab::name_servers::{HOST, ZONE};
 use stead_lab::providers::{ByLexicon, Linode, Numbered, Provider, ProviderApi, TOKEN};
 use stead_node::dns::{Challenge, Failure, TextChange, open};
 use stead_proto::dns::{Dns, Records};
-use stead_test_needs::{needs, write_program};
+use stead_test_attribute::needs;
+use stead_test_needs::write_program;
 
 use crate::challenges::LABEL;
 use crate::{address, wanted};
@@ -75,33 +76,33 @@ fn follows<C: ProviderApi + Default>(name: &str, keys: &str, zone: fn(&mut C) ->
     assert!(matches!(&refused, Failure::Refused(why) if why.contains("apt install lexicon")), "{refused:?}");
 }
 
+#[needs("lexicon")]
 #[test]
 fn linode_follows() {
-    needs!("lexicon");
     follows::<Linode>("linode4", "auth_token", |account| &mut account.zone);
 }
 
+#[needs("lexicon")]
 #[test]
 fn conoha_follows() {
-    needs!("lexicon");
     follows::<ByLexicon>("conoha", "auth_token", |account| &mut account.zone);
 }
 
+#[needs("lexicon")]
 #[test]
 fn gandi_follows() {
-    needs!("lexicon");
     follows::<ByLexicon>("gandi", "auth_token", |account| &mut account.zone);
 }
 
+#[needs("lexicon")]
 #[test]
 fn sakuracloud_follows() {
-    needs!("lexicon");
     follows::<ByLexicon>("sakuracloud", "auth_secret: xyz\nauth_token", |account| &mut account.zone);
 }
 
+#[needs("lexicon")]
 #[test]
 fn ovh_follows() {
-    needs!("lexicon");
     follows::<ByLexicon>(
         "ovh",
         "auth_entrypoint: ovh-eu\nauth_application_key: xyz\nauth_application_secret: xyz\nauth_consumer_key",

@@ -13,13 +13,13 @@ use stead_lab::flood::{FloodLab, Scenario};
 use stead_proto::incident::IncidentKind;
 use stead_proto::notify::{Channel, Security};
 use stead_proto::site::public::AbuseSpec;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use super::{STEAD, WITHIN};
 
+#[needs(root, "nft", "aiosmtpd", "ssh-keygen", "xarf-python")]
 #[test]
 fn a_mailed_abuse_report_is_valid_x_arf_with_valid_signatures() {
-    needs!(ROOT, "nft", "aiosmtpd", "ssh-keygen", "xarf-python");
     let directory = tempfile::tempdir().unwrap();
     let mut lab =
         FloodLab::begin(Path::new(env!("CARGO_BIN_EXE_stead_under_test")), directory.path()).unwrap();

@@ -14,7 +14,7 @@ use stead_lab::providers::{Hetzner, Provider, TOKEN};
 use stead_node::clock::unix_ms;
 use stead_proto::limits::DAY_MS;
 use stead_proto::order::Act;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use super::{WITHIN, add_to_site, launch};
 
@@ -24,9 +24,9 @@ const REGISTRY: &str = "127.0.0.1:8043";
 /// Hides a problem. The result must live until it is found.
 type Hide = fn(&mut TestMesh) -> Box<dyn Any>;
 
+#[needs(root, "openssl", "restic")]
 #[test]
 fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
-    needs!(ROOT, "openssl", "restic");
     expect(&launch(3, 0), "failover", "never tested");
     expect(&launch(2, 0), "servers", "would not survive");
     let problems: [(&str, &str, Hide); 8] = [

@@ -9,7 +9,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::state::State;
 use stead_proto::upkeep::RebuildStage;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use super::{STEAD, WITHIN, add_to_site, launch, until, write_script};
 
@@ -39,9 +39,9 @@ fn has_line(state: &State, text: &str) -> bool {
     state.incidents.iter().flat_map(|it| &it.lines).any(|line| line.to_string().contains(text))
 }
 
+#[needs(root)]
 #[test]
 fn wrong_configuration_files_fail_on_one_server_and_are_rolled_back() {
-    needs!(ROOT);
     let mut mesh = launch(3, 0);
     configure(&mesh, "");
     until(&mut mesh, "all servers have the files", is_rolled_out);
@@ -61,9 +61,9 @@ fn wrong_configuration_files_fail_on_one_server_and_are_rolled_back() {
     until(&mut mesh, "the incident is closed", |state| state.incidents.open(&kind).is_none());
 }
 
+#[needs(root)]
 #[test]
 fn an_isolated_server_is_replaced_by_a_new_machine_that_then_serves() {
-    needs!(ROOT);
     let mut mesh = launch(3, 1);
     let directory = mesh.stage.directory.clone();
     let [rent, secrets, user_data] = ["rent", "secrets", "user-data"].map(|name| directory.join(name));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::LabHost;
 use stead_lab::bad_input::TestMesh;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 use super::{WITHIN, launch};
 
@@ -33,9 +33,9 @@ fn until_shown(mesh: &mut TestMesh, at: SocketAddr, path: &str, texts: &[&str]) 
     found.unwrap_or_else(|error| panic!("{error:#}\n{:?}", get(&mesh.stage, at, path)))
 }
 
+#[needs(root, "xarf-python")]
 #[test]
 fn every_server_shows_an_outage_and_nothing_about_the_mesh() {
-    needs!(ROOT, "xarf-python");
     let mut mesh = launch(3, 0);
     let copy = mesh.stage.directory.join("published");
     let status = format!(

@@ -13,7 +13,7 @@ use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::order::Act;
 use stead_proto::report::NodeFault;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// Three agents with their stores on disks of 32 MB.
 fn three_on_tiny_disks() -> TestMesh {
@@ -70,9 +70,9 @@ fn until_ordered(scene: &mut TestMesh) {
         .unwrap();
 }
 
+#[needs(root)]
 #[test]
 fn with_every_disk_full_the_site_is_served_and_writes_are_refused_until_space_is_freed() {
-    needs!(ROOT);
     let mut scene = three_on_tiny_disks();
     let pids: Vec<u32> = (0..3).map(|i| scene.stage.agent(i).unwrap().pid()).collect();
     let site = SocketAddr::new(scene.stage.address, 80);
@@ -96,9 +96,9 @@ fn with_every_disk_full_the_site_is_served_and_writes_are_refused_until_space_is
     assert!(visits.len() > 100 && gaps.is_empty(), "{gaps:?}");
 }
 
+#[needs(root)]
 #[test]
 fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
-    needs!(ROOT);
     let mut scene = three_on_tiny_disks();
     let leader = scene.stage.until("somebody leads", PATIENCE, |stage| stage.leader()).unwrap();
     fill(&mut scene, leader);

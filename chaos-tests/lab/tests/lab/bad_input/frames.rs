@@ -19,7 +19,7 @@ use stead_proto::limits::{
 };
 use stead_proto::message::Message;
 use stead_sim::rng::Rng;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// Eight frames of 8 MB are sent at once. Another 50 % is allowed for copies and the allocator.
 const GROWTH_KB_MAX: u64 = 96 * 1024;
@@ -70,9 +70,9 @@ fn samples() -> Vec<Vec<u8>> {
     vec![Message::Recall.encode().unwrap(), status, passed_on, consensus]
 }
 
+#[needs(root)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bounded_memory() {
-    needs!(ROOT);
     let mut scene = tokio::task::block_in_place(three);
     // Another program with the member's key replaces its agent.
     scene.stage.kill_agent(2).unwrap();
@@ -128,9 +128,9 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
     });
 }
 
+#[needs(root)]
 #[test]
 fn noise_on_the_port_and_on_the_local_socket_is_dropped_and_the_agent_answers_on() {
-    needs!(ROOT);
     let mut scene = three();
     let from = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
     let socket = from.run(|| UdpSocket::bind(("0.0.0.0", 0))).unwrap().unwrap();

@@ -10,7 +10,7 @@ use stead_lab::bad_input::{Restriction, TestMesh};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::report::NodeFault;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const C: usize = 2;
 
@@ -21,9 +21,9 @@ fn move_to(scene: &mut TestMesh, to: usize) {
     scene.order(&director, 0, act).unwrap();
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_without_net_admin_says_so_votes_and_leaves_the_address_to_others() {
-    needs!(ROOT);
     let mut scene = three_where("c", &[Restriction::NoNetAdmin]);
     let own = scene.stage.status(C).unwrap().own;
     println!("FIGURE without CAP_NET_ADMIN: {:?}", own.gate);
@@ -44,9 +44,9 @@ fn an_agent_without_net_admin_says_so_votes_and_leaves_the_address_to_others() {
         .unwrap();
 }
 
+#[needs(root, "nft")]
 #[test]
 fn an_agent_without_bpf_says_what_that_costs_and_serves_with_nft() {
-    needs!(ROOT, "nft");
     let mut scene = three_where("c", &[Restriction::NoBpf]);
     let gate = scene.stage.status(C).unwrap().own.gate;
     println!("FIGURE without BPF: {gate:?}");
@@ -56,9 +56,9 @@ fn an_agent_without_bpf_says_what_that_costs_and_serves_with_nft() {
     scene.stage.until("it serves", PATIENCE, |stage| stage.holder().filter(|holder| *holder == C)).unwrap();
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_without_bpf_and_nft_says_what_that_costs_and_serves_with_address_lifetimes() {
-    needs!(ROOT);
     let mut scene = three_where("c", &[Restriction::NoBpf, Restriction::NoNft]);
     let gate = scene.stage.status(C).unwrap().own.gate;
     println!("FIGURE without BPF and nft: {gate:?}");
@@ -67,9 +67,9 @@ fn an_agent_without_bpf_and_nft_says_what_that_costs_and_serves_with_address_lif
     scene.stage.until("it serves", PATIENCE, |stage| stage.holder().filter(|holder| *holder == C)).unwrap();
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_whose_port_is_taken_says_which_and_does_not_start() {
-    needs!(ROOT);
     let mut scene = three();
     scene.stage.kill_agent(C).unwrap();
     let here = scene.stage.lab.namespace(LabHost::Node(2)).unwrap();
@@ -81,9 +81,9 @@ fn an_agent_whose_port_is_taken_says_which_and_does_not_start() {
     scene.until_joined(&[C]).unwrap();
 }
 
+#[needs(root)]
 #[test]
 fn a_second_agent_with_the_same_files_refuses_and_leaves_the_first_alone() {
-    needs!(ROOT);
     let mut scene = three();
     let (log, home) = (scene.log(C).unwrap().len(), scene.home(C).unwrap());
     let config = home.join("agent.toml");
@@ -99,9 +99,9 @@ fn a_second_agent_with_the_same_files_refuses_and_leaves_the_first_alone() {
     assert!(!scene.log(C).unwrap()[log..].contains("ERROR"));
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_whose_uplink_is_missing_says_so_votes_and_never_serves() {
-    needs!(ROOT);
     let mut scene = three();
     scene.stage.kill_agent(C).unwrap();
     scene.reconfigure(C, "\"eth0\"", "\"eth9\"").unwrap();
@@ -136,9 +136,9 @@ fn ip(scene: &TestMesh, arguments: &[&str]) {
     assert!(here.spawn(command).unwrap().wait().unwrap().success(), "ip {arguments:?}");
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves_when_started_again() {
-    needs!(ROOT);
     let mut scene = three();
     scene.stage.kill_agent(C).unwrap();
     scene.reconfigure(C, "\"eth0\"", "\"eth9\"").unwrap();
@@ -178,9 +178,9 @@ fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves
     }
 }
 
+#[needs(root)]
 #[test]
 fn every_node_reports_the_round_trip_times_to_its_peers() {
-    needs!(ROOT);
     let mut scene = three();
     for node in 0..3 {
         let measured = |s: &stead_proto::admin::Status| {
@@ -192,9 +192,9 @@ fn every_node_reports_the_round_trip_times_to_its_peers() {
     }
 }
 
+#[needs(root)]
 #[test]
 fn an_address_that_another_host_has_is_not_claimed_until_it_is_free() {
-    needs!(ROOT);
     let mut scene = three();
     let taken = IpAddr::V4(scene.stage.lab.topology().ip4(101));
     scene.stage.lab.add_address(LabHost::Visitor, taken).unwrap();

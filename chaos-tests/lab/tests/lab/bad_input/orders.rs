@@ -14,7 +14,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::limits::SERIAL_MAX;
 use stead_proto::order::{Act, Order};
 use stead_proto::recovery::Recovery;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 /// The site as it is, with another title for the holding page, written against version `base`.
 fn retitled(scene: &TestMesh, base: u64, title: &str) -> Act {
@@ -28,9 +28,9 @@ fn site_version(scene: &TestMesh) -> u64 {
     scene.stage.status(0).unwrap().state.site_version
 }
 
+#[needs(root)]
 #[test]
 fn of_two_sites_written_against_one_version_the_mesh_takes_one_and_calls_the_other_stale() {
-    needs!(ROOT);
     let mut scene = three();
     let base = site_version(&scene);
     let (ours, theirs) = (retitled(&scene, base, "ours"), retitled(&scene, base, "theirs"));
@@ -54,9 +54,9 @@ fn of_two_sites_written_against_one_version_the_mesh_takes_one_and_calls_the_oth
     assert_eq!(scene.until_status(0, "the others hear of it", newest).unwrap(), base + 1);
 }
 
+#[needs(root)]
 #[test]
 fn an_apply_on_an_older_version_is_refused_with_the_difference() {
-    needs!(ROOT);
     let scene = three();
     let base = site_version(&scene);
     let act = retitled(&scene, base, "somebody else was here");
@@ -79,9 +79,9 @@ fn an_apply_on_an_older_version_is_refused_with_the_difference() {
     assert_eq!(site_version(&scene), base + 1);
 }
 
+#[needs(root)]
 #[test]
 fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
-    needs!(ROOT);
     let mut scene = three();
     let watcher = scene.operator("watcher").unwrap();
     let before = scene.stage.status(0).unwrap().state;
@@ -105,9 +105,9 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
     assert_eq!(after.members, before.members);
 }
 
+#[needs(root)]
 #[test]
 fn a_command_of_an_unknown_operator_does_not_reach_the_log() {
-    needs!(ROOT);
     let scene = three();
     let stranger = Identity::generate().unwrap();
     let before = scene.stage.status(0).unwrap().state.incidents;
@@ -119,9 +119,9 @@ fn a_command_of_an_unknown_operator_does_not_reach_the_log() {
     assert!(after.iter().all(|i| !matches!(i.matter, IncidentKind::OrderRefused(_))), "{before:?} {after:?}");
 }
 
+#[needs(root)]
 #[test]
 fn an_unused_recovery_command_stops_no_node_once_the_log_has_advanced() {
-    needs!(ROOT);
     const B: usize = 1;
     let mut scene = three();
     let before = scene.stage.status(0).unwrap().state;

@@ -11,7 +11,7 @@ use stead_proto::genesis::Genesis;
 use stead_proto::id::ClusterId;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const PLANES: [&[u8]; 3] = [b"stead-raft/1", b"stead-report/1", b"stead-admin/1"];
 /// TLS alerts as QUIC carries them: certificate_revoked, unknown_ca, access_denied, no_application_protocol.
@@ -37,9 +37,9 @@ fn refusals_logged(log: &str) -> usize {
     log.lines().filter(|line| line.contains("refused connections")).count()
 }
 
+#[needs(root)]
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_keys_other_meshes_and_newer_protocols_are_refused_with_one_log_line_a_minute() {
-    needs!(ROOT);
     let scene = tokio::task::block_in_place(three);
     let mesh = mesh_of(&scene);
     let stranger = Intruder::at(&scene.stage.lab, LabHost::Visitor, [7; 32], mesh).unwrap();
@@ -67,9 +67,9 @@ async fn unknown_keys_other_meshes_and_newer_protocols_are_refused_with_one_log_
     assert!(tokio::task::block_in_place(|| scene.stage.status(0)).is_ok());
 }
 
+#[needs(root)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_is_disconnected_and_refused_by_all() {
-    needs!(ROOT);
     let mut scene = tokio::task::block_in_place(three);
     let key = scene.home(2).unwrap().join("node.key");
     let mesh = mesh_of(&scene);
@@ -109,9 +109,9 @@ async fn a_removed_node_is_disconnected_and_refused_by_all() {
     });
 }
 
+#[needs(root)]
 #[test]
 fn a_member_with_the_genesis_of_another_mesh_never_joins() {
-    needs!(ROOT);
     let mut scene = three();
     scene.stage.kill_agent(2).unwrap();
     let home = scene.home(2).unwrap();

@@ -13,7 +13,7 @@ use stead_proto::codec::versions::MeshVersion;
 use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::order::Act;
 use stead_proto::roster::Standing;
-use stead_test_needs::{ROOT, needs};
+use stead_test_attribute::needs;
 
 const B: usize = 1;
 const C: usize = 2;
@@ -85,9 +85,9 @@ fn without_the_third() -> (TestMesh, PathBuf) {
     (scene, data)
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_on_a_damaged_store_names_the_file_says_how_to_rejoin_and_does_not_start() {
-    needs!(ROOT);
     let (mut scene, data) = without_the_third();
     let db = data.join("sled").join("db");
     let truncate = |_: &Path| {
@@ -130,9 +130,9 @@ fn an_agent_on_a_damaged_store_names_the_file_says_how_to_rejoin_and_does_not_st
     }
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_without_its_store_never_starts_empty_by_itself() {
-    needs!(ROOT);
     let (mut scene, data) = without_the_third();
     for empty in [false, true] {
         let said = refusal_after(&mut scene, |data| {
@@ -151,9 +151,9 @@ fn an_agent_without_its_store_never_starts_empty_by_itself() {
     drop(agent);
 }
 
+#[needs(root)]
 #[test]
 fn an_agent_on_the_store_of_another_node_or_mesh_says_whose_it_is_and_touches_nothing() {
-    needs!(ROOT);
     let (mut scene, data) = without_the_third();
     let of_b = scene.home(B).unwrap().join("data");
     scene.stage.kill_agent(B).unwrap();
@@ -174,9 +174,9 @@ fn an_agent_on_the_store_of_another_node_or_mesh_says_whose_it_is_and_touches_no
     assert_eq!(before.len(), contents(&data).len());
 }
 
+#[needs(root)]
 #[test]
 fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_itself() {
-    needs!(ROOT);
     let (mut scene, data) = without_the_third();
     scene.stage.start_agent(C).unwrap();
     scene.until_joined(&[C]).unwrap();
@@ -214,9 +214,9 @@ fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_
 
 /// Simulates a leader that sends each follower a different log: on `c`, the last operator command has an
 /// invalid signature.
+#[needs(root)]
 #[test]
 fn a_server_with_another_history_takes_the_state_of_the_others() {
-    needs!(ROOT);
     let mut scene = three();
     for i in 0..3 {
         scene.stage.kill_agent(i).unwrap();
