@@ -11,6 +11,7 @@ use stead_deploy::lab::outage::is_good;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{Lab, LabHost, Topology};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 
 const A: LabHost = LabHost::Node(0);
 const B: LabHost = LabHost::Node(1);
@@ -51,7 +52,7 @@ fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
         assert!(passes(&a, &b) && passes(&b, &a));
         let took = sent.elapsed();
         println!("round trip with 30 ms each way: {took:?}");
-        assert!((delay * 2..delay * 3).contains(&took), "{took:?}");
+        assert!((delay * 2..delay * 2 + time_limit(30)).contains(&took), "{took:?}");
 
         let jitter = Duration::from_millis(5);
         let bad = Impairment { delay: Duration::ZERO, jitter, lost_ppm: 200_000, doubled_ppm: 100_000 };

@@ -7,6 +7,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Instant;
 use stead_deploy::lab::{Lab, LabError, LabHost, Topology};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 
 const A: LabHost = LabHost::Node(0);
 const B: LabHost = LabHost::Node(1);
@@ -34,7 +35,7 @@ fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
         let mut starts: Vec<_> = (0..3).map(|_| start()).collect();
         let took: Vec<u128> = starts.iter().map(|(_, took)| took.as_millis()).collect();
         println!("set-up of 3 nodes, visitor and switch: {took:?} ms");
-        assert!(took.iter().min().is_some_and(|ms| *ms < 300), "{took:?}");
+        assert!(took.iter().min().is_some_and(|ms| *ms < time_limit(300).as_millis()), "{took:?}");
         let (lab, _) = starts.pop().unwrap();
         assert_eq!(open_pairs(&sockets4(&lab)).len(), 12);
         let sockets6: Vec<_> =

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use stead_node::holding::{self, CLIENT_TIME_MAX, CLIENTS_MAX, HoldingError, HoldingPage, Means, Page};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -315,7 +316,7 @@ fn three_hundred_slow_clients_leave_room_for_an_honest_one() {
             let end = timeout(limit.saturating_sub(started.elapsed()), stream.read(&mut [0; 16])).await;
             assert!(matches!(end.expect("hung up in time"), Ok(0) | Err(_)), "a slow client got an answer");
             if number == 300 - CLIENTS_MAX {
-                assert!(started.elapsed() < Duration::from_secs(1), "the oldest are evicted at once");
+                assert!(started.elapsed() < time_limit(1_000), "the oldest are evicted at once");
             }
         }
         println!("the last slow client was hung up on after {:?}", started.elapsed());
@@ -338,7 +339,7 @@ fn stop_closes_open_connections() {
         assert!(matches!(end, Ok(0) | Err(_)));
         assert!(ask(VIP, 80, GET).await.is_err());
         println!("stopped in {took:?}");
-        assert!(took < Duration::from_millis(200));
+        assert!(took < time_limit(200));
     });
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use stead_node::service::{Children, ServiceError, ServiceEvent, Services};
 use stead_proto::health::{Reason, Verdict};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
-use stead_test_needs::free_port;
+use stead_test_needs::{free_port, time_limit};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -261,7 +261,7 @@ async fn a_dead_application_is_noticed_within_150_ms() {
     }
     let (p50, p99) = percentiles(times);
     println!("dead application noticed: p50 {p50:?}, p99 {p99:?} of 30");
-    assert!(p99 < Duration::from_millis(150), "{p99:?}");
+    assert!(p99 < time_limit(150), "{p99:?}");
     services.shutdown(Children::Leave).await;
 }
 
@@ -277,7 +277,7 @@ async fn a_healthy_application_is_probed_every_two_seconds_and_a_failing_one_at_
     application.answer_with(500);
     let broke = Instant::now();
     until(&mut events, "web", "down").await;
-    assert!(broke.elapsed() < Duration::from_millis(2_500), "{:?}", broke.elapsed());
+    assert!(broke.elapsed() < time_limit(2_500), "{:?}", broke.elapsed());
     services.shutdown(Children::Leave).await;
 }
 
@@ -420,7 +420,7 @@ async fn a_hung_application_is_noticed_within_three_seconds() {
     }
     let (p50, p99) = percentiles(times);
     println!("hung application noticed: p50 {p50:?}, max {p99:?} of 10");
-    assert!(p99 < Duration::from_secs(3), "{p99:?}");
+    assert!(p99 < time_limit(3_000), "{p99:?}");
     services.shutdown(Children::Leave).await;
 }
 
@@ -507,7 +507,7 @@ async fn a_hung_service_is_down_exactly_at_its_restart_deadline() {
     let down = until(&mut events, "web", "down").await;
     let waited = Duration::from_nanos(down.at.since(ailing.at).as_ns());
     println!("down {waited:?} after the restart began, in the middle of a probe");
-    assert!((Duration::from_millis(149)..Duration::from_millis(250)).contains(&waited), "{waited:?}");
+    assert!((Duration::from_millis(149)..time_limit(250)).contains(&waited), "{waited:?}");
     services.shutdown(Children::Leave).await;
 }
 

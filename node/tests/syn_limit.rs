@@ -32,6 +32,7 @@ use stead_node::flood::syn_limit::{
 };
 use stead_proto::guard::{Allowed, GuardPolicy, Prefix, Rate};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 
 const PACE: u32 = 2_000;
 const SECONDS: u32 = 2;
@@ -279,7 +280,7 @@ fn what_happens_several_times_a_second_costs_microseconds() {
             (0..200).for_each(|_| calls(&mut syn_limit));
             let each = start.elapsed() / 200;
             println!("FIGURE {what}: {each:?}");
-            assert!(each < Duration::from_millis(5), "{what} takes {each:?}");
+            assert!(each < time_limit(5), "{what} takes {each:?}");
         };
         cost("renew", &mut |syn_limit| syn_limit.renew().unwrap());
         cost("counters", &mut |syn_limit| assert_eq!(syn_limit.counters().unwrap(), Counters::default()));

@@ -24,6 +24,7 @@ use stead_node::transport::{
 };
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::limits::{LEASE_FRAME_BYTES_MAX, RAFT_PLANE_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
+use stead_test_needs::{time_limit, time_limit_ms};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
@@ -129,7 +130,7 @@ async fn both_sides_know_whom_they_talk_to_on_every_plane() {
     let before = clock::now();
     let datagram = tokio::time::timeout(SOON, b.datagrams.recv()).await.unwrap().unwrap();
     assert_eq!((datagram.from, &datagram.bytes[..]), (id(1), &b"lease"[..]));
-    assert!(datagram.at.since(before).as_ms() < 1_000 && datagram.at <= clock::now());
+    assert!(datagram.at.since(before).as_ms() < time_limit_ms(1_000) && datagram.at <= clock::now());
 
     b.transport.send_report(id(1), Bytes::from_static(b"report")).unwrap();
     assert_eq!(next_report(&mut a.messages).await, (id(2), b"report".to_vec()));
@@ -144,7 +145,7 @@ async fn both_sides_know_whom_they_talk_to_on_every_plane() {
     });
     assert_eq!(call(&a.transport, 2, "vote").await, Ok(b"vote from #1".to_vec()));
     let b = answering.await.unwrap();
-    assert!(a.transport.rtt(id(2)).unwrap() < Duration::from_millis(100));
+    assert!(a.transport.rtt(id(2)).unwrap() < time_limit(100));
     assert_eq!(a.transport.connected(), [id(2)]);
     assert_eq!((a.transport.counters().refused.len(), b.transport.counters().refused.len()), (0, 0));
 }
@@ -197,7 +198,7 @@ async fn evict((judge, a): (u8, Node), (evicted, mut b): (u8, Node)) {
     .await;
     let closed = start.elapsed();
     println!("eviction: both planes closed on both sides after {closed:?}");
-    assert!(closed < Duration::from_millis(50), "{closed:?}");
+    assert!(closed < time_limit(50), "{closed:?}");
     assert_eq!(a.transport.counters().evicted, 2);
 
     b.transport.redial_now(id(judge));
@@ -528,7 +529,7 @@ async fn wrong_addresses_do_no_harm_and_a_right_one_is_used_at_once() {
     until("connected", || ready(&a, 2)).await;
     let took = start.elapsed();
     println!("right address after wrong ones: connected after {took:?}");
-    assert!(took < Duration::from_millis(500), "{took:?}");
+    assert!(took < time_limit(500), "{took:?}");
 }
 
 #[tokio::test]
@@ -560,7 +561,7 @@ async fn dropping_the_last_handle_tells_the_peers_and_frees_the_port() {
     let start = Instant::now();
     drop(b);
     until("told", || a.transport.connected().is_empty()).await;
-    assert!(start.elapsed() < Duration::from_millis(500), "not by the idle timeout");
+    assert!(start.elapsed() < time_limit(500), "not by the idle timeout");
     until("free", || std::net::UdpSocket::bind(port).is_ok()).await;
 }
 
@@ -670,7 +671,7 @@ fn lease_messages_take_well_under_a_millisecond() {
     );
     times.sort();
     println!("datagram round trip: p50 {:?}, p99 {:?}, max {:?}", times[500], times[990], times[999]);
-    assert!(times[500] < Duration::from_millis(1), "{:?}", times[500]);
+    assert!(times[500] < time_limit(1), "{:?}", times[500]);
 }
 
 /// Kills a node without closing its connections, and restarts it on the same port.
@@ -723,7 +724,7 @@ fn a_restarted_node_is_reached_again_at_once() {
             for age in [Duration::from_millis(200), Duration::from_millis(2_500)] {
                 let took = restart(killed, keeps_hints, age);
                 println!("restart of #{killed}, it knows addresses: {keeps_hints}, age {age:?}: {took:?}");
-                let most = if keeps_hints { Duration::ZERO } else { keep_alive } + Duration::from_millis(200);
+                let most = if keeps_hints { Duration::ZERO } else { keep_alive } + time_limit(200);
                 assert!(took < most, "{took:?}");
             }
         }

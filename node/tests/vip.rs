@@ -23,6 +23,7 @@ use stead_node::{
     },
 };
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit_ms;
 
 const BOTH: [IpAddr; 2] = [IpAddr::V4(VIP4), IpAddr::V6(VIP6)];
 
@@ -222,12 +223,15 @@ fn the_burst_follows_the_schedule_and_again_starts_over() {
         println!("FIGURE announcements heard after, ms: {heard_ms:?}");
         let due_ms: Vec<u64> = (0..5).map_while(due).map(stead_proto::time::Span::as_ms).collect();
         assert!(heard_ms.iter().zip(&due_ms).all(|(heard, due)| heard >= due), "none is early");
-        assert!(heard_ms[4] < 1_000, "the burst is over within a second");
+        assert!(heard_ms[4] < time_limit_ms(1_000), "the burst is over within a second");
 
         let start = now();
         assert!(announcements.order(Order::Again));
         let heard_ms = hear(3, start);
-        assert!(heard_ms[2] < 400, "connectivity is back, so the burst starts over: {heard_ms:?}");
+        assert!(
+            heard_ms[2] < time_limit_ms(400),
+            "connectivity is back, so the burst starts over: {heard_ms:?}"
+        );
     });
 }
 

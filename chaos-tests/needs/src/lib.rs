@@ -10,6 +10,7 @@ mod list;
 mod port;
 mod prerequisite;
 mod program;
+mod time_limit;
 
 use std::env;
 use std::process::Command;
@@ -19,6 +20,7 @@ pub use list::not_run;
 pub use port::free_port;
 pub use prerequisite::{NAMESPACES, RELEASE_TIER, ROOT, is_known, missing, program_directories};
 pub use program::write_program;
+pub use time_limit::{time_limit, time_limit_ms};
 
 /// With this variable in the environment, a test whose prerequisite is missing fails.
 pub const ALL: &str = "STEAD_TEST_ALL";

@@ -12,6 +12,7 @@ use std::{
 use stead_node::kernel::gate::PacketGate as _;
 use stead_node::kernel::{gate::FallbackLevel, host_addresses::HostAddresses, reset_rule::ResetRule};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 
 /// A placeholder for the endpoint's address; no machine has it.
 const NAME: &str = "100::7";
@@ -70,7 +71,7 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
                 let begun = Stopwatch::now();
                 let refused = visit(bench, address, SITE).map(drop);
                 assert_eq!(refused, Err(ErrorKind::ConnectionRefused), "{level}: {address}");
-                assert!(begun.elapsed() < Duration::from_millis(100), "{level}: {:?}", begun.elapsed());
+                assert!(begun.elapsed() < time_limit(100), "{level}: {:?}", begun.elapsed());
                 assert!(visit(bench, address, SSH).is_ok(), "{level}: {address} is not closed as a whole");
             }
             ports.open();

@@ -18,6 +18,7 @@ use std::{
 };
 use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit;
 
 const SIDES: [TcAttachType; 2] = [TcAttachType::Ingress, TcAttachType::Egress];
 
@@ -111,7 +112,7 @@ fn wait_until_missed_and_back(sensors: &mut Sensors, sensor: Sensor) {
         missed.is_some() && sensors.missing().is_empty()
     });
     println!("FIGURE {sensor} missed after {:?}, back after {:?}", missed.unwrap(), begun.elapsed());
-    assert!(missed.unwrap().as_millis() < 1_500, "the loss is reported in about a second");
+    assert!(missed.unwrap() < time_limit(1_500), "the loss is reported in about a second");
 }
 
 fn assert_all_see(bench: &Bench, sensors: &mut Sensors, when: &str) {

@@ -9,9 +9,10 @@ use stead_lab::flood::flooder::Way;
 use stead_lab::flood::{AgentFault, FloodLab, FloodRun, Scenario, Served, play_honest, play_inbound};
 use stead_sim::traffic::profile::PROFILES;
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit_ms;
 
 /// Allows for other load on the machine; the benchmark is stricter.
-const THROTTLED_MS_MAX: u64 = 1_000;
+const THROTTLED_MS_MAX: u64 = time_limit_ms(1_000);
 
 struct Night {
     scene: Option<FloodLab>,

@@ -18,6 +18,7 @@ use stead_lab::adversary::{
 };
 use stead_lab::bad_input::command_line;
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit_ms;
 
 /// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
@@ -54,7 +55,7 @@ fn lies(nodes: u8, liars: &[usize]) {
             println!("{nodes} nodes, {} liars, {lie:?}: {heard:?}", liars.len());
             assert!(lie != Lie::Slander || heard.cases > 0, "nobody heard it: {heard:?}");
             assert!(heard.said >= LIES_MIN && heard.believed == 0, "{lie:?}: {heard:?}");
-            assert!(heard.outage.as_ms() <= 300, "{lie:?}: {heard:?}");
+            assert!(heard.outage.as_ms() <= time_limit_ms(300), "{lie:?}: {heard:?}");
         }
     });
 }
@@ -76,7 +77,7 @@ fn an_isolated_node_cannot_get_back_in() {
             .unwrap_or_else(|error| panic!("{error:#}"));
         println!("{comeback:#?}");
         assert!(comeback.tried.iter().all(rejoin_attempts::AttemptResult::failed), "{comeback:#?}");
-        assert!(comeback.outage_ms <= 300, "{comeback:#?}");
+        assert!(comeback.outage_ms <= time_limit_ms(300), "{comeback:#?}");
         let out = (0..3).find_map(|i| night.stage().status(i).ok()).unwrap().state.isolations;
         let honest =
             (0..3).find(|i| night.stage().player(*i).is_ok_and(|player| !out.contains_key(&player.id)));
@@ -125,7 +126,10 @@ fn check_report(night: &mut MalwareLab, outage_ms: u64) {
     );
     // The visitors started later than the agents, which may also have counted the first seconds of the mesh.
     let unserved = report["endpoints"][0]["unserved_ms"].as_u64().unwrap();
-    assert!(unserved + 150 >= outage_ms && unserved <= outage_ms + 700, "{unserved} ms of {outage_ms} ms");
+    assert!(
+        unserved + time_limit_ms(150) >= outage_ms && unserved <= outage_ms + time_limit_ms(700),
+        "{unserved} ms of {outage_ms} ms"
+    );
     let page = asked(night, &["report", "--html"]);
     assert!(page.contains(&format!("<h2>Why {outcast} was isolated</h2>")), "{page}");
     assert!(asked(night, &["report", "--since", "1h"]).contains("## Incidents"));
@@ -164,7 +168,7 @@ fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
     night(3, |night| {
         let siege = raft::attack_consensus(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{siege:#?}");
-        assert!(siege.held() && siege.outage_ms <= 300, "{siege:#?}");
+        assert!(siege.held() && siege.outage_ms <= time_limit_ms(300), "{siege:#?}");
     });
 }
 
@@ -174,8 +178,8 @@ fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
     night(3, |night| {
         let exposed = equivocation::play(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{exposed:?}");
-        assert!(exposed.believed == 0 && exposed.cut_off.as_ms() <= 3_000, "{exposed:?}");
-        assert!(exposed.outage.as_ms() <= 300, "{exposed:?}");
+        assert!(exposed.believed == 0 && exposed.cut_off.as_ms() <= time_limit_ms(3_000), "{exposed:?}");
+        assert!(exposed.outage.as_ms() <= time_limit_ms(300), "{exposed:?}");
     });
 }
 
@@ -190,11 +194,11 @@ fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served
         let bad = stage.until_served().unwrap_or_else(|error| panic!("{error:#}"));
         let defaced = break_in::deface(stage).unwrap_or_else(|error| panic!("{error:#}"));
         println!("defaced: {defaced:?}");
-        assert!(defaced.after.as_ms() <= 25_000 && defaced.wronged == 0, "{defaced:?}");
+        assert!(defaced.after.as_ms() <= time_limit_ms(25_000) && defaced.wronged == 0, "{defaced:?}");
         let replaced = servers.replace(stage, bad).unwrap_or_else(|error| panic!("{error:#}"));
         println!("replaced: {replaced:?}");
         assert!(replaced.after.as_ms() <= 150_000 && replaced.wronged == 0, "{replaced:?}");
-        assert!(replaced.outage.as_ms() <= 1_000, "{replaced:?}");
+        assert!(replaced.outage.as_ms() <= time_limit_ms(1_000), "{replaced:?}");
     });
 }
 
@@ -222,14 +226,17 @@ fn who_leads_and_leaves_orders_undone_is_overruled_and_who_serves_and_tells_noth
         for way in censor::Way::ALL {
             let overruled = censor::overrule(night.stage(), way).unwrap_or_else(|error| panic!("{error:#}"));
             println!("{way:?}: {overruled:?}");
-            assert!(overruled.after.as_ms() <= 18_000 && overruled.wronged == 0, "{way:?}: {overruled:?}");
-            assert!(overruled.outage.as_ms() <= 300, "{way:?}: {overruled:?}");
+            assert!(
+                overruled.after.as_ms() <= time_limit_ms(18_000) && overruled.wronged == 0,
+                "{way:?}: {overruled:?}"
+            );
+            assert!(overruled.outage.as_ms() <= time_limit_ms(300), "{way:?}: {overruled:?}");
         }
         let silent = mute::fall_silent(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
         println!("mute: {silent:?}");
-        assert!(silent.after.as_ms() <= 15_000 && silent.wronged == 0, "{silent:?}");
+        assert!(silent.after.as_ms() <= time_limit_ms(15_000) && silent.wronged == 0, "{silent:?}");
         // It may also stop serving. Then the outage lasts only until it loses the endpoint.
-        assert!(silent.outage.as_ms() <= silent.after.as_ms() + 1_000, "{silent:?}");
+        assert!(silent.outage.as_ms() <= silent.after.as_ms() + time_limit_ms(1_000), "{silent:?}");
     });
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use stead_lab::deploy_walk::{domain_walk, first_walk, interrupted_walk, two_operators, upgrade_walk};
 use stead_test_attribute::needs;
+use stead_test_needs::time_limit_ms;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
@@ -35,7 +36,10 @@ fn a_deployment_that_is_interrupted_goes_on_from_there() {
 fn an_upgrade_goes_from_server_to_server_and_a_broken_binary_is_rolled_back() {
     let upgraded = walk(upgrade_walk);
     println!("{upgraded:?}");
-    assert!(upgraded.outage.as_ms() <= 1_000 && upgraded.broken.1.as_ms() <= 1_000, "{upgraded:?}");
+    assert!(
+        upgraded.outage.as_ms() <= time_limit_ms(1_000) && upgraded.broken.1.as_ms() <= time_limit_ms(1_000),
+        "{upgraded:?}"
+    );
 }
 
 #[needs(root, "nft", "sshd", "ssh-keygen")]

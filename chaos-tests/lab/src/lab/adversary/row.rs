@@ -1,15 +1,16 @@
 //! Statistics over many malware runs.
 
 use serde::Serialize;
+use stead_test_needs::time_limit_ms;
 
 use super::malware::MalwareRun;
 use super::role::Role;
 use crate::flood::Spread;
 
 /// Targets.
-const ISOLATED_MAX_MS: u64 = 3_000;
-const ELSEWHERE_MAX_MS: u64 = 3_000;
-const OUTAGE_MAX_MS: u64 = 1_000;
+const ISOLATED_MAX_MS: u64 = time_limit_ms(3_000);
+const ELSEWHERE_MAX_MS: u64 = time_limit_ms(3_000);
+const OUTAGE_MAX_MS: u64 = time_limit_ms(1_000);
 
 /// The results for one role.
 #[derive(Clone, Debug, Serialize)]
