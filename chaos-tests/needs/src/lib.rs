@@ -16,7 +16,7 @@ use std::env;
 use std::process::Command;
 use std::thread;
 
-pub use list::not_run;
+pub use list::{not_run, remedies};
 pub use port::free_port;
 pub use prerequisite::{NAMESPACES, RELEASE_TIER, ROOT, is_known, missing, program_directories};
 pub use program::write_program;
@@ -53,7 +53,7 @@ pub fn reason_not_to_run(needed: &[&str]) -> Option<String> {
 #[must_use]
 pub fn go_on(needed: &[&str]) -> bool {
     let missing = missing(needed);
-    assert!(missing.is_empty(), "this test needs {}\n{}", missing.join(", "), list::remedies(&missing));
+    assert!(missing.is_empty(), "this test needs {}\n{}", missing.join(", "), remedies(&missing));
     let enclose = needed.contains(&NAMESPACES) && !prerequisite::may_unshare();
     if enclose {
         let test = thread::current();

@@ -35,7 +35,8 @@ pub fn not_run(repository: &Path) -> io::Result<String> {
 }
 
 /// The commands that install the missing programs and run all tests as root.
-pub(crate) fn remedies(missing: &[&str]) -> String {
+#[must_use]
+pub fn remedies(missing: &[&str]) -> String {
     let packages = PACKAGES.iter().filter(|(program, _)| missing.contains(program));
     let packages: Vec<&str> = packages.map(|(_, packages)| *packages).collect();
     let mut remedies = String::new();

@@ -12,7 +12,7 @@ pub const NAMESPACES: &str = "namespaces";
 pub const RELEASE_TIER: &str = "release_tier";
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-pub(crate) const PACKAGES: [(&str, &str); 25] = [
+pub(crate) const PACKAGES: &[(&str, &str)] = &[
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("dockerd", "docker.io"),
@@ -24,6 +24,7 @@ pub(crate) const PACKAGES: [(&str, &str); 25] = [
     ("mariadbd", "mariadb-server"),
     ("mkfs.btrfs", "btrfs-progs"),
     ("mkfs.ext4", "e2fsprogs"),
+    ("mmdebstrap", "mmdebstrap"),
     ("named", "bind9"),
     ("nft", "nftables"),
     ("openssl", "openssl"),
@@ -31,11 +32,13 @@ pub(crate) const PACKAGES: [(&str, &str); 25] = [
     ("pebble", "pebble"),
     ("pg_lsclusters", "postgresql"),
     ("promtool", "prometheus"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
     ("restic", "restic"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),
     ("sshd", "openssh-server"),
     ("systemd-analyze", "systemd"),
+    ("systemd-nspawn", "systemd-container"),
     ("xz", "xz-utils"),
     // A Python with the package `xarf` from PyPI, as `.ci/run` makes it.
     ("xarf-python", "python3-venv"),

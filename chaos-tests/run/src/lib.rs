@@ -30,6 +30,9 @@ const SIM: Program =
 const VOPR: Program = Program { package: "stead-vopr", binary: "vopr", ..SIM };
 const LAB: Program = Program { package: "stead-lab", binary: "lab", ..SIM };
 const UNDER_TEST: Program = Program { binary: "stead_under_test", has_subcommands: false, ..LAB };
+/// It only starts other programs, and builds the one under test itself.
+const MACHINES: Program =
+    Program { package: "stead-machines", binary: "machines", profile: "dev", has_subcommands: false };
 
 #[rustfmt::skip]
 const SIM_TOOLS: &[Tool] = &[
@@ -57,6 +60,7 @@ const LAB_TOOLS: &[Tool] = &[
     Tool { name: "growth", program: LAB, about: "measure what a mesh costs as it grows" },
     Tool { name: "hostile", program: LAB, about: "measure how soon a server with malware is isolated" },
     Tool { name: "idle_cost", program: LAB, about: "measure memory, CPU and traffic of idle agents" },
+    Tool { name: "machines", program: MACHINES, about: "run the shipped program on whole Debian machines" },
     Tool { name: "profiles", program: LAB, about: "count false alarms with real sockets" },
     Tool { name: "rivals", program: LAB, about: "compare takeovers with keepalived" },
     Tool { name: "sensors", program: LAB, about: "show which sensor sees which SYNs, and at what cost" },

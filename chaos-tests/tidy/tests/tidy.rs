@@ -51,6 +51,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "chaos-tests/lab",
         &["stead-proto", "stead-node", "stead-deploy", "stead", "stead-sim", "stead-test-needs"],
     ),
+    ("chaos-tests/machines", &["stead-run", "stead-test-needs", "stead-tidy"]),
     ("chaos-tests/needs", &[]),
     ("chaos-tests/needs/attribute", &["stead-test-needs"]),
     ("chaos-tests/needs/summary", &[]),

@@ -1,0 +1,72 @@
+//! What an operator gets wrong on his first day must not harm the running site.
+
+use super::{DEPLOY, HEALTH, SERVERS};
+use crate::sites::SHOP;
+use crate::world::World;
+use anyhow::ensure;
+
+const CERTIFICATE: &str = "[certificate.www]
+names = ['www.example.org']
+reload = { unit = 'nginx.service' }
+ca = 'https://ca.example.org:14000/dir'
+ca_root_file = '/etc/ssl/ca-root.pem'
+";
+const RIGHT_URL: &str = "http://127.0.0.1:80/";
+const WRONG_URL: &str = "http://127.0.0.1:8080/";
+
+pub(super) fn late_token(world: &mut World) -> anyhow::Result<()> {
+    let (laptop, mut visitor) = SHOP.boot(world)?;
+    laptop.write_site()?;
+    laptop.extend_site(CERTIFICATE)?;
+    laptop.shell.run(
+        "mv dns.token /tmp; for server in web1 web2; do scp ca/root.pem $server:/etc/ssl/ca-root.pem; done",
+    )?;
+    let screen = laptop.enter(DEPLOY)?;
+    ensure!(
+        screen.contains("dns.token") && !screen.contains("UDP"),
+        "deploy does not name the missing token as the next step"
+    );
+    laptop.check_firewalls(&SERVERS)?;
+    for command in ["stead status", "stead doctor"] {
+        let screen = laptop.try_to_enter(command)?;
+        ensure!(
+            screen.exit_code == Some(3) && screen.text.contains("dns.token"),
+            "`{command}` does not ask for the token"
+        );
+    }
+
+    laptop.shell.run("mv /tmp/dns.token .")?;
+    laptop.enter("stead apply site.toml")?;
+    laptop
+        .shell
+        .run("for server in web1 web2; do [ $(ssh $server stat -c %a /etc/stead/dns.token) = 600 ]; done")?;
+    laptop.shell.run("ssh tiny test ! -e /etc/stead/dns.token")?;
+    laptop.wait_for("ssh web1 test -s /etc/stead/certificates/www/fullchain.pem")?;
+    laptop.wait_for_status(HEALTH, "ok")?;
+    laptop.wait_for("stead doctor")?;
+    visitor.check_undisturbed("during the deployment", "web1")
+}
+
+pub(super) fn wrong_check(world: &mut World) -> anyhow::Result<()> {
+    let (laptop, mut visitor) = SHOP.boot(world)?;
+    let nginx = || {
+        laptop
+            .shell
+            .run("for server in web1 web2; do ssh $server systemctl show --property MainPID nginx; done")
+    };
+    let nginx_before = nginx()?;
+    laptop.write_site()?;
+    for command in [DEPLOY, "stead apply site.toml"] {
+        laptop.edit_site(RIGHT_URL, WRONG_URL)?;
+        let screen = laptop.try_to_enter(command)?;
+        ensure!(
+            screen.exit_code != Some(0) && screen.text.contains("8080"),
+            "`{command}` does not refuse the wrong check"
+        );
+        laptop.edit_site(WRONG_URL, RIGHT_URL)?;
+        laptop.enter(command)?;
+        visitor.check_undisturbed(&format!("during `{command}`"), "web1")?;
+    }
+    ensure!(nginx()? == nginx_before, "nginx was restarted");
+    laptop.enter("stead status").map(drop)
+}

@@ -1,0 +1,85 @@
+//! The scenarios. To add one, write a function that fails if stead does not do what its manual says, and list it here.
+
+mod data;
+mod mistakes;
+mod readme;
+mod stock_kernel;
+
+use crate::image::{Debian, Image, SERVER};
+use crate::laptop;
+use crate::sites::{SHOP, WORDPRESS};
+use crate::world::World;
+
+#[derive(Debug)]
+pub(crate) struct Scenario {
+    pub(crate) name: &'static str,
+    pub(crate) about: &'static str,
+    /// The releases of Debian on which it runs.
+    pub(crate) on: &'static [Debian],
+    /// The images of its machines.
+    pub(crate) images: &'static [Image],
+    /// Programs of the host, beyond those that all scenarios need.
+    pub(crate) needs: &'static [&'static str],
+    pub(crate) play: fn(&mut World) -> anyhow::Result<()>,
+}
+
+const BOTH: &[Debian] = &[Debian::Bookworm, Debian::Trixie];
+const WITH_WORDPRESS: &[Image] = &[laptop::IMAGE, WORDPRESS.image, SERVER];
+const WITH_SHOP: &[Image] = &[laptop::IMAGE, SHOP.image, SERVER];
+
+const DEPLOY: &str = "stead deploy root@web1 root@web2 --witness root@tiny --site site.toml";
+const SERVERS: [&str; 3] = ["web1", "web2", "tiny"];
+/// Places in `stead status --json`.
+const HEALTH: &str = "/health";
+const HOLDER: &str = "/endpoints/0/holder";
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "readme",
+        about: "The README's commands beside a running blog; then its server loses power",
+        on: BOTH,
+        images: WITH_WORDPRESS,
+        needs: &[],
+        play: readme::play,
+    },
+    Scenario {
+        name: "wordpress",
+        about: "The blog's MariaDB and uploads survive a loss of power and reboots",
+        on: BOTH,
+        images: WITH_WORDPRESS,
+        needs: &[],
+        play: |world| data::play(world, &WORDPRESS),
+    },
+    Scenario {
+        name: "postgresql",
+        about: "The same with a Django application on PostgreSQL",
+        on: BOTH,
+        images: WITH_SHOP,
+        needs: &[],
+        play: |world| data::play(world, &SHOP),
+    },
+    Scenario {
+        name: "late-token",
+        about: "The operator deploys without the DNS token, and brings it later",
+        on: &[Debian::Trixie],
+        images: WITH_SHOP,
+        needs: &[],
+        play: mistakes::late_token,
+    },
+    Scenario {
+        name: "wrong-check",
+        about: "The operator mistypes a health check, at the deployment and later",
+        on: &[Debian::Trixie],
+        images: WITH_SHOP,
+        needs: &[],
+        play: mistakes::wrong_check,
+    },
+    Scenario {
+        name: "stock-kernel",
+        about: "One server boots Debian 12's own kernel, in QEMU",
+        on: &[Debian::Bookworm],
+        images: &[laptop::IMAGE, stock_kernel::IMAGE, SERVER],
+        needs: &["qemu-system-x86_64", "mkfs.ext4"],
+        play: stock_kernel::play,
+    },
+];

@@ -1,0 +1,73 @@
+//! Real sites behind nginx, with HTTPS. Each answer names its server in the header `X-Server`.
+
+use crate::image::{Image, SERVER};
+use crate::laptop::Laptop;
+use crate::visitor::Visitor;
+use crate::world::World;
+
+#[derive(Debug)]
+pub(crate) struct Site {
+    pub(crate) image: Image,
+    /// Sets it up on a server. The script follows `nginx.sh`, and calls its function `serve`.
+    install: &'static str,
+    /// Words on its front page.
+    pub(crate) title: &'static str,
+    /// Where a visitor posts a text. The site answers with a redirect.
+    pub(crate) form_path: &'static str,
+    /// The form's data, up to that text.
+    pub(crate) form: &'static str,
+    /// Prints the texts that a server has in its database, one per line.
+    pub(crate) list_writes: &'static str,
+    /// Prints the systemd unit of its database.
+    pub(crate) database_unit: &'static str,
+    /// Points the application on a server to stead's relay, as the manual says.
+    pub(crate) use_relay: &'static str,
+    /// The directory of its uploads.
+    pub(crate) uploads: &'static str,
+}
+
+/// Debian's WordPress, on MariaDB.
+pub(crate) const WORDPRESS: Site = Site {
+    image: Image {
+        name: "wordpress",
+        packages: "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree",
+    },
+    install: include_str!("wordpress.sh"),
+    title: "Hello world!",
+    form_path: "/wp-comments-post.php",
+    form: "comment_post_ID=1&author=Ann&email=ann@example.org&comment=",
+    list_writes: "mariadb --skip-column-names wordpress --execute 'select comment_content from wp_comments'",
+    database_unit: "echo mariadb.service",
+    use_relay: "sed -i \"s/'localhost'/'127.0.0.1:6432'/\" /etc/wordpress/config-www.example.org.php; systemctl reload 'php*-fpm.service'",
+    uploads: "/var/lib/wordpress/wp-content/uploads",
+};
+
+/// A Django application, on PostgreSQL.
+pub(crate) const SHOP: Site = Site {
+    image: Image { name: "shop", packages: "nginx postgresql python3-django python3-psycopg2 gunicorn" },
+    install: include_str!("shop.sh"),
+    title: "orders so far",
+    form_path: "/order",
+    form: "text=",
+    list_writes: "cd /; runuser -u postgres -- psql --tuples-only --no-align shop --command 'select text from orders'",
+    database_unit: "echo postgresql@$(ls /etc/postgresql)-main.service",
+    use_relay: "sed -i s/5432/6432/ /srv/shop/settings.py; systemctl reload shop",
+    uploads: "/srv/shop/uploads",
+};
+
+impl Site {
+    /// Boots what the README asks for: web1, which serves this site; web2, set up in the same way; and an empty tiny.
+    /// None of them has stead. Returns once a visitor is served.
+    pub(crate) fn boot(&'static self, world: &mut World) -> anyhow::Result<(Laptop, Visitor)> {
+        let laptop = Laptop::boot(world)?;
+        for name in ["web1", "web2"] {
+            let server = world.add(name, &self.image)?;
+            laptop.shell.run(&format!("scp ca/www.pem ca/www.key {name}:/etc/ssl/"))?;
+            server.run(&[include_str!("nginx.sh"), self.install].concat())?;
+        }
+        world.add("tiny", &SERVER)?;
+        let mut visitor = Visitor::start(&laptop, self);
+        visitor.check_undisturbed("before stead", "web1")?;
+        Ok((laptop, visitor))
+    }
+}

@@ -1,0 +1,38 @@
+//! Types a command into a terminal, and says yes to its questions.
+
+use crate::machine::Shell;
+use anyhow::Context as _;
+use std::io::{Read as _, Write as _, stdout};
+use std::process::Stdio;
+
+/// How each question of stead ends.
+const QUESTION: &[u8] = b"[y/N] ";
+
+/// What the operator saw.
+#[derive(Debug)]
+pub(crate) struct Screen {
+    pub(crate) text: String,
+    /// `None` after a signal.
+    pub(crate) exit_code: Option<i32>,
+}
+
+/// Runs `line` in a new terminal, and shows its screen meanwhile.
+pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
+    println!("$ {line}");
+    let mut script = shell.bounded("script");
+    script.args(["--quiet", "--flush", "--return", "--command", line, "/dev/null"]);
+    let mut terminal = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut keyboard = terminal.stdin.take().context("its input is piped")?;
+    let mut screen = terminal.stdout.take().context("its output is piped")?;
+    let (mut text, mut chunk) = (Vec::new(), [0; 4_096]);
+    loop {
+        let length = screen.read(&mut chunk)?;
+        let Some(new) = chunk.get(..length).filter(|new| !new.is_empty()) else { break };
+        stdout().write_all(new).and_then(|()| stdout().flush())?;
+        text.extend(new.iter().filter(|byte| **byte != b'\r'));
+        if text.ends_with(QUESTION) {
+            keyboard.write_all(b"y\n")?;
+        }
+    }
+    Ok(Screen { text: String::from_utf8_lossy(&text).into_owned(), exit_code: terminal.wait()?.code() })
+}

@@ -1,0 +1,25 @@
+//! A machine that boots the kernel of its own image. QEMU emulates it in software, so it needs no KVM, and is slow.
+//!
+//! It has no [`crate::machine::Shell`]: the laptop reaches it by ssh.
+
+use crate::host::output_of;
+use crate::machine::Machine;
+use anyhow::ensure;
+
+const BOOT: &str = r#"
+    printf 'auto eth0\niface eth0 inet static\n  address 10.90.%s.2/24\n  gateway 10.90.%s.1\n' "$N" "$N" > "$ROOT/etc/network/interfaces"
+    echo '/dev/vda / ext4 defaults 0 0' > "$ROOT/etc/fstab"
+    mkfs.ext4 -q -d "$ROOT" "$ROOT.disk" 8G
+    ip tuntap add "p$N" mode tap
+    ip addr add "10.90.$N.1/24" dev "p$N"
+    ip link set "p$N" up
+    qemu-system-x86_64 -daemonize -display none -accel tcg -cpu max -m 1024 -serial "file:$ROOT.console" \
+        -kernel "$ROOT/vmlinuz" -initrd "$ROOT/initrd.img" -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet' \
+        -drive "file=$ROOT.disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
+        -nic "tap,ifname=p$N,script=no,downscript=no,model=virtio-net-pci""#;
+
+/// Switches the machine on, and returns at once. It runs until its enclosure ends.
+pub(crate) fn boot(machine: &Machine) -> anyhow::Result<()> {
+    ensure!(cfg!(target_arch = "x86_64"), "a virtual machine needs an x86-64 host, whose programs it runs");
+    output_of(&mut machine.script(BOOT)).map(drop)
+}

@@ -1,0 +1,144 @@
+//! A visitor on the laptop who reads a page and writes, in turn. Like a browser, he verifies the certificate, tries each address
+//! of the name, and never repeats a request.
+
+use crate::host::until;
+use crate::laptop::{HOST, Laptop, PATIENCE_SECONDS};
+use crate::machine::Shell;
+use crate::sites::Site;
+use anyhow::{Context as _, ensure};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// More than an hour's worth.
+const VISITS_MAX: usize = 20_000;
+/// So many good visits in a row show that the site works.
+const GOOD_IN_A_ROW: usize = 6;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Visit {
+    begun: Instant,
+    ended: Instant,
+    /// The text that it wrote; `None` if it read.
+    text: Option<String>,
+    /// The server that answered, or what went wrong.
+    result: Result<String, String>,
+}
+
+/// Visits until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Visitor {
+    news: Receiver<Visit>,
+    visits: Vec<Visit>,
+    /// The number of visits that have been reported.
+    reported: usize,
+}
+
+impl Visitor {
+    pub(crate) fn start(laptop: &Laptop, site: &'static Site) -> Self {
+        let (sender, news) = mpsc::channel();
+        let shell = laptop.shell.clone();
+        thread::spawn(move || keep_visiting(&shell, site, &sender));
+        Self { news, visits: Vec::new(), reported: 0 }
+    }
+
+    /// Waits until new visits succeed again and again, and returns the server that answers them.
+    pub(crate) fn wait_until_served(&mut self) -> anyhow::Result<String> {
+        let now = Instant::now();
+        until("the visitor is served", PATIENCE_SECONDS, || {
+            self.visits.extend(self.news.try_iter());
+            let latest = self.visits.iter().rev().take_while(|visit| visit.begun > now).take(GOOD_IN_A_ROW);
+            let servers: Vec<String> = latest
+                .map(|visit| visit.result.clone())
+                .collect::<Result<_, _>>()
+                .map_err(anyhow::Error::msg)?;
+            ensure!(servers.len() == GOOD_IN_A_ROW, "only {} visits have ended", servers.len());
+            servers.into_iter().next().context("there is a visit")
+        })
+    }
+
+    /// Prints the visits since the last report, and returns those that failed.
+    pub(crate) fn report(&mut self, during: &str) -> Vec<String> {
+        let visits = self.visits.get(self.reported..).unwrap_or_default();
+        self.reported = self.visits.len();
+        let failures: Vec<String> = visits.iter().filter_map(|visit| visit.result.clone().err()).collect();
+        let pause = longest_pause(visits).as_secs_f64();
+        println!(
+            "{during}: {} of {} requests failed; at most {pause:.1} s between two answers",
+            failures.len(),
+            visits.len()
+        );
+        failures
+    }
+
+    /// Fails if a request has failed since the last report, or if another server answers now.
+    pub(crate) fn check_undisturbed(&mut self, during: &str, server: &str) -> anyhow::Result<()> {
+        let answering = self.wait_until_served()?;
+        let failures = self.report(during);
+        ensure!(failures.is_empty(), "the visitor lost requests {during}:\n{}", failures.join("\n"));
+        ensure!(answering == server, "the site has moved from {server} to {answering} {during}");
+        Ok(())
+    }
+
+    /// Fails unless the server has every text that the site has acknowledged.
+    pub(crate) fn check_writes(&self, site: &Site, server: &Shell) -> anyhow::Result<()> {
+        let acknowledged =
+            self.visits.iter().filter(|visit| visit.result.is_ok()).filter_map(|visit| visit.text.as_deref());
+        let acknowledged: Vec<&str> = acknowledged.collect();
+        let stored = server.run(site.list_writes)?;
+        let lost: Vec<&&str> =
+            acknowledged.iter().filter(|text| !stored.lines().any(|line| line == **text)).collect();
+        println!("{} of {} acknowledged writes are lost", lost.len(), acknowledged.len());
+        ensure!(lost.is_empty() && !acknowledged.is_empty(), "acknowledged writes are lost: {lost:?}");
+        Ok(())
+    }
+}
+
+fn keep_visiting(shell: &Shell, site: &Site, visits: &Sender<Visit>) {
+    for number in 0..VISITS_MAX {
+        let (begun, text) = (Instant::now(), (number % 2 == 1).then(|| format!("text-{number}")));
+        let result =
+            request(shell, site, text.as_deref()).map_err(|error| format!("request {number}: {error:#}"));
+        if visits.send(Visit { begun, ended: Instant::now(), text, result }).is_err() {
+            return;
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+/// Writes `text`, or reads the front page. Returns the server that answered.
+fn request(shell: &Shell, site: &Site, text: Option<&str>) -> anyhow::Result<String> {
+    let mut curl = shell.command("curl");
+    curl.args([
+        "--silent",
+        "--show-error",
+        "--cacert",
+        "ca/trusted.pem",
+        "--connect-timeout",
+        "4",
+        "--max-time",
+        "30",
+    ]);
+    curl.args(["--write-out", "\n%{http_code} %header{x-server}"]);
+    match text {
+        Some(text) => curl.args([
+            "--data",
+            &format!("{}{text}", site.form),
+            &format!("https://{HOST}{}", site.form_path),
+        ]),
+        None => curl.arg(format!("https://{HOST}/")),
+    };
+    let printed = crate::host::output_of(&mut curl)?;
+    let (page, last_line) = printed.rsplit_once('\n').context("curl prints a last line")?;
+    let (status, server) = last_line.split_once(' ').context("curl prints a status")?;
+    ensure!(status == if text.is_some() { "302" } else { "200" }, "status {status} from {server:?}");
+    ensure!(text.is_some() || page.contains(site.title), "{server:?} serves another page");
+    Ok(server.into())
+}
+
+fn longest_pause(visits: &[Visit]) -> Duration {
+    let answers: Vec<Instant> =
+        visits.iter().filter(|visit| visit.result.is_ok()).map(|visit| visit.ended).collect();
+    answers.iter().zip(answers.iter().skip(1)).map(|(one, next)| *next - *one).max().unwrap_or_default()
+}
