@@ -1,0 +1,62 @@
+# What the three tiers share: steps that are timed and bounded. Set `minutes_max` first: a run that takes longer is hung.
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export CARGO_TERM_COLOR=never
+tier=.ci/$(basename "$0")
+scratch=$(mktemp -d)
+touch "$scratch/tests"
+current=start
+background=
+
+end() {
+    local status=$?
+    if [ -n "$background" ]; then
+        kill "$background" 2>/dev/null || true
+    fi
+    # An interrupted dpkg would need a repair.
+    wait
+    if [ "$status" -ne 0 ]; then
+        df -h . >&2
+        printf '\n%s FAILED in step "%s" after %s (exit code %s)\n' "$tier" "$current" "$(clock "$SECONDS")" "$status" >&2
+    fi
+    rm -rf "$scratch"
+}
+trap end EXIT
+
+clock() { printf '%d min %02d s' "$(($1 / 60))" "$(($1 % 60))"; }
+
+step() {
+    current=$1
+    shift
+    local begun=$SECONDS
+    printf '\n==> %s\n' "$current"
+    "$@"
+    printf '<== %s: %s (%s in all)\n' "$current" "$(clock "$((SECONDS - begun))")" "$(clock "$SECONDS")"
+    printf '%12s  %s\n' "$(clock "$((SECONDS - begun))")" "$current" >>"$scratch/times"
+}
+
+# Runs a command within the remaining time, so that a hung test fails the run.
+bounded() {
+    local left=$((minutes_max * 60 - SECONDS))
+    if [ "$left" -le 0 ]; then
+        echo "the $minutes_max minutes of $tier are used up" >&2
+        return 1
+    fi
+    timeout --kill-after=10 "$left" "$@"
+}
+
+# Runs `cargo test --workspace` with these arguments, and keeps its output for `passed`.
+workspace_tests() {
+    bounded cargo test --workspace "$@" 2>&1 | tee -a "$scratch/tests"
+}
+
+clippy() {
+    bounded cargo clippy --workspace --all-targets -- -D warnings
+}
+
+# Prints the time of each step and of each test program, and the totals.
+passed() {
+    printf '\n%s passed in %s.\n' "$tier" "$(clock "$SECONDS")"
+    cat "$scratch/times"
+    .ci/closing-lines "$scratch/tests"
+}
