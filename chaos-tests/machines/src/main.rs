@@ -30,7 +30,8 @@ use enclosure::Enclosure;
 use image::{Debian, Images};
 use program::Program;
 use scenarios::{SCENARIOS, Scenario};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Instant;
 use world::World;
 
@@ -65,8 +66,17 @@ struct Options {
     enclosed_in: Option<PathBuf>,
 }
 
-fn main() -> anyhow::Result<()> {
-    let options = Options::parse();
+fn main() -> ExitCode {
+    match run(&Options::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(options: &Options) -> anyhow::Result<()> {
     let target = std::env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| stead_run::repository().join("target"), PathBuf::from);
     let directory = std::path::absolute(target.join("machines"))?;
@@ -83,9 +93,9 @@ fn main() -> anyhow::Result<()> {
     match &options.enclosed_in {
         Some(enclosure) => {
             let world = World::new(Enclosure::enter(enclosure)?, Images::at(&directory, debian), program)?;
-            play(first, world, &options)
+            play(first, world, options)
         }
-        None => run_all(&runs, &program, &directory, &options),
+        None => run_all(&runs, &program, &directory, options),
     }
 }
 
@@ -100,7 +110,7 @@ fn scenario_names() -> PossibleValuesParser {
 fn run_all(
     runs: &[(&Scenario, Debian)],
     program: &Program,
-    directory: &std::path::Path,
+    directory: &Path,
     options: &Options,
 ) -> anyhow::Result<()> {
     host::require(&[stead_test_needs::ROOT, "mmdebstrap", "systemd-nspawn", "ip", "nft", "ssh-keygen"])?;
