@@ -629,7 +629,7 @@ fn the_packet_count_is_available_without_a_full_reading() {
     });
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn a_reading_is_cheap_enough_for_ten_a_second() {
     bench(|bench| {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use stead_node::service::{Children, ServiceError, ServiceEvent, Services};
 use stead_proto::health::{Reason, Verdict};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
+use stead_test_attribute::needs;
 use stead_test_needs::{free_port, time_limit};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -403,6 +404,7 @@ async fn a_service_is_started_as_the_system_starts_one_and_writes_to_no_pipe_of_
     assert!(Path::new(output) == ours || output.starts_with("socket:"), "{output}, and ours is {ours:?}");
 }
 
+#[needs(release_tier)]
 #[tokio::test]
 async fn a_hung_application_is_noticed_within_three_seconds() {
     let application = Application::anywhere().await;

@@ -275,6 +275,7 @@ fn is_lost(error: &StoreError) -> bool {
     matches!(error, StoreError::Lost { .. })
 }
 
+#[needs(release_tier)]
 #[test]
 fn a_long_log_stays_small_on_the_disk_and_long_values_stay_in_the_log() {
     let dir = tempfile::tempdir().unwrap();

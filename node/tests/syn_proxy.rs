@@ -261,7 +261,7 @@ fn syn_ack_options(frame: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(options)
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn a_syn_at_the_proxy_costs_little_more_than_at_the_listener() {
     site_alone(|bench| {

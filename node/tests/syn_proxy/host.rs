@@ -130,7 +130,7 @@ fn forbid_cookies() {
     mount_remount("/proc/sys/net", MountFlags::BIND | MountFlags::RDONLY, "").unwrap();
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn without_cookies_the_proxy_restores_service() {
     site_alone(|bench| {
@@ -170,7 +170,7 @@ fn replace_nft(script: &str) {
     mount_bind(&fake, nft.expect("nftables is installed")).unwrap();
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn without_synproxy_cookies_are_used_with_a_warning() {
     site_alone(|bench| {

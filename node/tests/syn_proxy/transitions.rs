@@ -72,7 +72,7 @@ fn toggling_the_proxy_fails_no_request_or_download() {
     site_alone(|bench| assert_no_disruption(bench, "no firewall, flood", true));
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn toggling_the_proxy_disrupts_nothing_behind_a_strict_firewall() {
     let strict = |loose: &'static str, flooded| {

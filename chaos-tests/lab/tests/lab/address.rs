@@ -11,7 +11,7 @@ use stead_test_attribute::needs;
 use super::hostile::night;
 
 /// Takes four minutes, most of them waiting.
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn taking_the_address_of_a_server_that_is_down_does_not_get_it_isolated() {
     night(3, |night| {

@@ -20,7 +20,7 @@ fn a_break_in_fails_at_the_firewall_and_is_reported_without_one() {
     println!("FIGURE notified after {:.2?}", break_in::stay(&mut lab, victim).unwrap());
 }
 
-#[needs(root, "sshd", "systemd-analyze")]
+#[needs(release_tier, root, "sshd", "systemd-analyze")]
 #[test]
 fn ordinary_changes_cause_no_alarm() {
     let mut lab = lab();

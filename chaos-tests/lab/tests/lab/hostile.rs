@@ -184,7 +184,7 @@ fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
 }
 
 /// Takes three minutes, because peers check a host key only that rarely when nothing else is suspicious.
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served_elsewhere() {
     night(3, |night| {

@@ -66,7 +66,7 @@ fn whatever_happens_the_site_is_served_again_and_never_by_two() {
 }
 
 /// The nodes connect over IPv6, too.
-#[needs(root)]
+#[needs(release_tier, root)]
 #[test]
 fn the_same_holds_over_ipv6() {
     play_all(Family::Ip6);

@@ -23,7 +23,7 @@ fn three_servers_and_a_witness_become_a_mesh_and_a_second_run_changes_nothing() 
     assert!(first.as_secs() < 180, "{first:?}");
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn a_deployment_that_is_interrupted_goes_on_from_there() {
     let interrupted = walk(|program, directory| interrupted_walk(program, directory, 9));
@@ -31,7 +31,7 @@ fn a_deployment_that_is_interrupted_goes_on_from_there() {
     assert!(interrupted > 3, "{interrupted}");
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn an_upgrade_goes_from_server_to_server_and_a_broken_binary_is_rolled_back() {
     let upgraded = walk(upgrade_walk);
@@ -42,7 +42,7 @@ fn an_upgrade_goes_from_server_to_server_and_a_broken_binary_is_rolled_back() {
     );
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn two_operators_at_once_make_one_mesh() {
     walk(two_operators);

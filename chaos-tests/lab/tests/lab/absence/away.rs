@@ -24,7 +24,7 @@ const REGISTRY: &str = "127.0.0.1:8043";
 /// Hides a problem. The result must live until it is found.
 type Hide = fn(&mut TestMesh) -> Box<dyn Any>;
 
-#[needs(root, "openssl", "restic")]
+#[needs(release_tier, root, "openssl", "restic")]
 #[test]
 fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
     expect(&launch(3, 0), "failover", "never tested");
