@@ -124,10 +124,11 @@ impl Mesh {
     }
 
     /// This node's SSH check interval while nothing fails. It is longer in mesh version 1, whose nodes do not
-    /// report when they checked.
-    fn ssh_every(&self) -> Span {
+    /// report when they checked. Later versions add the node's turn: otherwise two nodes that once checked at the same
+    /// moment would both go on doing so.
+    fn ssh_every(&self, node: NodeId) -> Span {
         let others = u64::try_from(self.peers().count()).unwrap_or(u64::MAX);
-        if has_codes(self.state.version) { SSH_EVERY } else { SSH_EVERY.times(others) }
+        if has_codes(self.state.version) { SSH_EVERY.plus(self.turn(node)) } else { SSH_EVERY.times(others) }
     }
 
     /// Each peer's observation of `node`, with its age.
@@ -200,9 +201,10 @@ impl Mesh {
         }
         let due = self.external_checks.hosts.iter().filter(|(_, host)| host.timer.due <= now);
         let due: Vec<(NodeId, bool)> = due.map(|(node, host)| (*node, host.timer.wrong > 0)).collect();
-        let (ssh_port, every) = (self.state.site.watch.ssh_port, self.ssh_every());
+        let ssh_port = self.state.site.watch.ssh_port;
         for (node, is_doubtful) in due {
             let wait = if is_doubtful { None } else { self.covered_by_peers_for(now, node) };
+            let every = self.ssh_every(node);
             let Some(host) = self.external_checks.hosts.get_mut(&node) else { continue };
             host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
@@ -239,7 +241,7 @@ impl Mesh {
 
     fn saw_ssh(&mut self, now: Instant, node: NodeId, shown: Ssh) -> bool {
         let (known, heard, every) =
-            (self.state.host_keys.get(&node), self.hears(now, node), self.ssh_every());
+            (self.state.host_keys.get(&node), self.hears(now, node), self.ssh_every(node));
         let Some(host) = self.external_checks.hosts.get_mut(&node) else { return false };
         let wrong = match shown {
             Ssh::Key(key) => known.is_some_and(|known| *known != key),
