@@ -9,7 +9,6 @@ use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::lease::BootId;
 use stead_proto::mesh::{Event, Uplink};
-use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{GateSeen, NodeFault};
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
@@ -141,10 +140,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         consensus.initialize(genesis.voters().into_iter().map(|id| id.0).collect()).await?;
     }
 
-    // A new node has no older release to roll back to.
-    let is_new = own.incarnation == 0 && config.ready_when == ReadyWhen::default();
-    let ready_when =
-        if is_new { ReadyWhen { up_for: Span::ZERO, ..config.ready_when } } else { config.ready_when };
+    let ready_when = config.ready_when.at_start(own.incarnation);
     let kernel = open_kernel(config, (cluster, me), &overrides.view(states.borrow().clone()));
     let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
     let (forwarding_sender, forwarding) = watch::channel(Arc::default());

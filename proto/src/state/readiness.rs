@@ -32,6 +32,16 @@ pub struct ReadyWhen {
     pub up_for: Span,
 }
 
+impl ReadyWhen {
+    /// What applies to an agent whose store has had `incarnation` starts before. A new node has no older release to go back to, so
+    /// it agrees at once, unless the operator has set something else.
+    #[must_use]
+    pub fn at_start(self, incarnation: u64) -> Self {
+        let is_new = incarnation == 0 && self == Self::default();
+        if is_new { Self { up_for: Span::ZERO, ..self } } else { self }
+    }
+}
+
 impl Default for ReadyWhen {
     fn default() -> Self {
         Self { version_max: MeshVersion::NEWEST, up_for: Span::from_ms(600_000) }

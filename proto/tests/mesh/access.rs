@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::external_checks::{demoted, known, state, told};
-use crate::restart::raise_version;
 use crate::world::World;
 use stead_proto::host::access::LoginResult;
 use stead_proto::host::baseline::IntegritySeen;
@@ -133,9 +132,7 @@ fn a_port_is_an_incident_while_most_peers_can_connect_and_the_site_does_not_name
 }
 
 fn mesh() -> World {
-    let (mut world, _) = known(3);
-    raise_version(&mut world);
-    world
+    known(3).0
 }
 
 fn with_logins() -> World {

@@ -5,21 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use stead_proto::incident::IncidentKind;
 
 use crate::external_checks::{demoted, known, state, told};
-use crate::world::{World, home};
+use crate::world::home;
 
 const NEW: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));
 
-/// A mesh of version 2 or later that has recorded all host keys.
-fn newest(nodes: u64) -> (World, stead_proto::id::NodeId) {
-    let (mut world, holder) = known(nodes);
-    world.run_ms(700_000);
-    assert!(state(&world).knows_new_addresses());
-    (world, holder)
-}
-
 #[test]
 fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
-    let (mut world, holder) = newest(3);
+    let (mut world, holder) = known(3);
     world.moved_to.insert(holder, NEW);
     world.elsewhere.insert(holder, NEW);
     // Two peers must confirm, and they check in turns.
@@ -34,7 +26,7 @@ fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
 
 #[test]
 fn a_stolen_key_moves_no_server() {
-    let (mut world, holder) = newest(3);
+    let (mut world, holder) = known(3);
     world.elsewhere.insert(holder, NEW);
     world.run_ms(400_000);
     assert_eq!(state(&world).members[&holder].addresses, [SocketAddr::new(home(holder), 7832)]);
@@ -43,7 +35,7 @@ fn a_stolen_key_moves_no_server() {
 
 #[test]
 fn an_ssh_server_is_checked_once_in_three_minutes_by_all_peers_together() {
-    let (mut world, holder) = newest(5);
+    let (mut world, holder) = known(5);
     world.ssh_looks.clear();
     world.run_ms(3_600_000);
     let looks: Vec<_> = world.ssh_looks.iter().filter(|(_, node)| *node == holder).collect();

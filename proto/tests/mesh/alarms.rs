@@ -17,7 +17,7 @@ use stead_proto::roster::Role;
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 const BEGAN: u64 = 1_794_528_000_000;
-const HELD: &str = "its kernel holds it down to the limit";
+const HELD: &str = "its kernel drops the excess. See `stead syn`";
 const HOUR_MS: u64 = 3_600_000;
 
 fn address(last: u16) -> IpAddr {
@@ -110,17 +110,17 @@ fn an_outbound_flood_is_recorded_line_by_line_and_closed_with_its_figures() {
             tell(&mut world, node, &with(&all, |flood| flood.sent = sent));
         }
         let open = only(&world, &matter);
-        let first = format!("n{} opens more connections than its limit: {HELD}", node.0);
+        let first = format!("n{} opens more connections than its SYN limit allows; {HELD}", node.0);
         assert_eq!(open.closed_unix_ms, None);
         assert_eq!(
             texts(&open),
             [
                 first.as_str(),
-                "D1: SYNs made by hand, from raw or packet sockets; no server's software does that",
+                "D1: SYNs from raw or packet sockets, which normal server software does not use",
                 "D5: more than 300 unanswered connections a second",
-                "it goes to 2001:db8::7",
-                "it goes to 2001:db8::8",
-                "a program with a raw or packet socket open meanwhile: udevd[4242] /tmp/.x (deleted)",
+                "target of the flood: 2001:db8::7",
+                "target of the flood: 2001:db8::8",
+                "possible sender, with a raw or packet socket open during the flood: udevd[4242] /tmp/.x (deleted)",
             ]
         );
         tell(&mut world, node, &ended(&all));
@@ -157,7 +157,8 @@ fn the_incident_shows_when_the_syn_limit_cannot_be_enforced() {
     let incident = only(&world, &IncidentKind::OutboundFlood(TWO));
     assert_eq!(
         texts(&incident)[0],
-        "n2 opens more connections than its limit: no limit in its kernel can hold it: see `stead doctor`"
+        "n2 opens more connections than its SYN limit allows, and its kernel cannot enforce the limit. See \
+         `stead doctor`"
     );
 }
 
@@ -188,9 +189,9 @@ fn an_inbound_flood_is_no_fault_of_its_node_and_closed_with_its_figures() {
     assert_eq!(
         texts(&closed),
         [
-            "n2 is flooded with SYNs from outside; it defends itself, and is not at fault",
-            "a SYN proxy stands in front of the endpoints of n2",
-            "over after 60 s: 5400000 SYNs, at most 90000 a second; 70000 of them met a full queue",
+            "n2 receives a SYN flood from outside. It is the target, not the sender. See `stead syn`",
+            "a SYN proxy protects the endpoints of n2",
+            "over after 60 s: 5400000 SYNs, at most 90000 a second; 70000 arrived while the queue was full",
         ]
     );
     assert_eq!(notes_about(&world, &matter), 3);
@@ -220,9 +221,9 @@ fn a_sensor_incident_stays_open_until_the_sensor_works_again() {
     assert_eq!(
         texts(&closed),
         [
-            &*format!("n2: {meddled}; blind for now: D1, D2; see `stead doctor`"),
+            &*format!("n2: {meddled}; flood detectors without input: D1, D2. See `stead doctor`"),
             &*format!("n2: {meddled}; see `stead doctor`"),
-            "its sensors see again",
+            "the sensors work again",
         ]
     );
 }
@@ -299,8 +300,7 @@ fn a_flood_of_an_hour_writes_no_more_than_its_first_minute() {
             early = early.or(Some(world.log.len()));
         }
     }
-    let raised = 1;
-    assert_eq!(Some(world.log.len()), early.map(|early| early + raised), "{sent} SYNs later");
+    assert_eq!(Some(world.log.len()), early, "{sent} SYNs later");
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! From a node's report about a TLS certificate to the notification.
 
-use crate::codes::raise;
 use crate::world::{self, World, www};
-use stead_proto::codec::versions::MeshVersion;
 use stead_proto::dns::Dns;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
@@ -31,7 +29,6 @@ fn a_certificate_that_fits_no_report_does_not_stop_the_reports() {
 
 fn with_certificate() -> World {
     let (mut world, _) = world::settled(3);
-    raise(&mut world, MeshVersion::NEWEST);
     let mut state = world.state_at(world.log.len());
     let dns = Dns {
         service: "vultr".into(),

@@ -7,10 +7,10 @@ use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::incident_text::{Cause, IncidentText};
 use stead_proto::readiness::Readiness;
 
-use crate::world::{World, key, settled, www};
+use crate::world::{World, key, settled_at, www};
 
 /// Raises the mesh to `version`.
-pub(crate) fn raise(world: &mut World, version: MeshVersion) {
+fn raise(world: &mut World, version: MeshVersion) {
     let state = world.state_at(world.log.len());
     let word = |node: &NodeId| {
         let word = Readiness { node: *node, version, applied: state.applied };
@@ -23,7 +23,7 @@ pub(crate) fn raise(world: &mut World, version: MeshVersion) {
 
 #[test]
 fn after_the_upgrade_a_takeover_is_recorded_in_codes() {
-    let (mut world, holder) = settled(3);
+    let (mut world, holder) = settled_at(3, MeshVersion(1));
     raise(&mut world, MeshVersion(2));
     let before = world.log.len() as u64;
     world.crash(holder);

@@ -1,7 +1,6 @@
 //! When the mesh lets a copy replace a primary, and whose requests it commits. The tests stand in for the keepers.
 
 use crate::isolation::others;
-use crate::restart::raise_version;
 use crate::world::{World, key, member, settled, www};
 use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Record, Request, Stage};
 use stead_proto::id::{Name, NodeId};
@@ -111,7 +110,6 @@ fn a_primary_does_not_stay_the_leader() {
 /// The primary, which holds the endpoint; its synchronous copy, which offers to take over; and another copy.
 pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
     let (mut world, _) = settled(3);
-    raise_version(&mut world);
     let leader = world.leader.unwrap();
     let primary = if primary_leads { leader } else { others(&world, leader)[0] };
     let all = [primary, others(&world, primary)[0], others(&world, primary)[1]];

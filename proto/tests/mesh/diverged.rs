@@ -4,24 +4,8 @@ use std::collections::BTreeSet;
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
 use stead_proto::incident::{Incident, IncidentKind};
-use stead_proto::readiness::ReadyWhen;
-use stead_proto::time::Span;
 
-use crate::world::World;
-
-/// A mesh whose servers were all upgraded.
-fn upgraded(nodes: u64) -> World {
-    let mut world = World::start(nodes);
-    for id in (1..=nodes).map(NodeId) {
-        world.crash(id);
-        let ready_when = ReadyWhen { up_for: Span::from_ms(1_000), ..ReadyWhen::default() };
-        world.nodes.get_mut(&id).unwrap().ready_when = ready_when;
-        world.boot(id);
-        world.run_ms(10_000);
-    }
-    assert_eq!(world.state_at(world.log.len()).version, MeshVersion::NEWEST);
-    world
-}
+use crate::world::{World, settled};
 
 fn diverge(world: &mut World, nodes: &[u64]) {
     world.diverged = nodes.iter().copied().map(NodeId).collect();
@@ -37,7 +21,7 @@ fn told(world: &World) -> Vec<Incident> {
 #[test]
 fn a_diverged_node_rebuilds_its_state_and_gets_an_incident() {
     for odd in [1, 3] {
-        let mut world = upgraded(3);
+        let (mut world, _) = settled(3);
         diverge(&mut world, &[odd]);
         world.run_ms(15_000);
         assert_eq!(world.diverged, BTreeSet::new(), "the node must rebuild its state");
@@ -50,7 +34,7 @@ fn a_diverged_node_rebuilds_its_state_and_gets_an_incident() {
 
 #[test]
 fn no_node_rebuilds_without_a_majority_digest() {
-    let mut world = upgraded(3);
+    let (mut world, _) = settled(3);
     world.crash(NodeId(2));
     world.run_ms(3_000);
     diverge(&mut world, &[3]);
@@ -61,7 +45,7 @@ fn no_node_rebuilds_without_a_majority_digest() {
 
 #[test]
 fn a_liar_cannot_make_an_honest_node_give_up_its_state() {
-    let mut world = upgraded(3);
+    let (mut world, _) = settled(3);
     world.dishonest.insert(NodeId(2), (|report| report.log.digest = [7; 32], None));
     world.run_ms(30_000);
     let told = told(&world);
@@ -71,7 +55,7 @@ fn a_liar_cannot_make_an_honest_node_give_up_its_state() {
 /// Members on the first release could not read the incident entry.
 #[test]
 fn in_a_mesh_of_the_first_version_nothing_is_done() {
-    let mut world = World::start(3);
+    let mut world = World::start_at(3, MeshVersion(1));
     diverge(&mut world, &[3]);
     world.run_ms(30_000);
     assert!(told(&world).is_empty() && world.diverged.len() == 1);

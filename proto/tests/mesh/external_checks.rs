@@ -7,12 +7,10 @@ use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::order::Act;
 use stead_proto::outside::{Front, HostKey, Ssh};
-use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{Reach, Report};
 use stead_proto::service::Check;
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
-use stead_proto::time::Span;
 
 use crate::isolation::{others, refused_by, until_refused};
 use crate::world::{World, home, key, settled};
@@ -23,7 +21,7 @@ pub(crate) const NEW: HostKey = HostKey([2; 32]);
 /// Time until the next SSH check and its confirmation by enough peers.
 const NOTICED_MS: u64 = 210_000;
 
-/// A mesh that has recorded all host keys. It has run long enough to raise its version.
+/// A mesh that has recorded all host keys.
 pub(crate) fn known(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = settled(nodes);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
@@ -55,12 +53,6 @@ fn a_new_mesh_records_all_host_keys_although_its_nodes_take_turns() {
         let mut world = World::start(nodes);
         let all: Vec<NodeId> = world.nodes.keys().copied().collect();
         world.host_keys = all.iter().map(|node| (*node, OLD)).collect();
-        for node in &all {
-            world.crash(*node);
-            // As an agent does at its first start.
-            world.node(*node).ready_when = ReadyWhen { up_for: Span::ZERO, ..ReadyWhen::default() };
-            world.boot(*node);
-        }
         world.run_ms(200_000 * (nodes - 2));
         assert_eq!(state(&world).host_keys, world.host_keys, "{nodes} nodes");
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::world::{World, genesis, key, settled, web, www};
+use crate::world::{World, first_state, genesis, key, settled, web, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::id::{Name, NodeId};
@@ -12,7 +12,6 @@ use stead_proto::mesh::{Event, Now, Uplink};
 use stead_proto::order::{Act, Order};
 use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
-use stead_proto::state::State;
 use stead_proto::time::Span;
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -22,11 +21,10 @@ fn other_than(not: &[NodeId]) -> NodeId {
 }
 
 fn outcome_of(act: Act) -> Outcome {
-    let genesis = genesis(3);
-    let cluster = genesis.cluster().unwrap();
-    let signed = key(99).sign(cluster, &Order { serial: 1, act }).unwrap();
+    let mut state = first_state(3);
+    let signed = key(99).sign(state.cluster, &Order { serial: 1, act }).unwrap();
     let command = codec::encode(&Command::Order(signed), COMMAND_FRAME_BYTES_MAX).unwrap();
-    State::begin(cluster, &genesis).apply(1, &command)
+    state.apply(1, &command)
 }
 
 fn status(world: &World, id: NodeId) -> stead_proto::admin::Status {
@@ -386,12 +384,11 @@ fn no_order_can_exhaust_node_ids_or_serial_numbers() {
         standing: Standing::Active,
     };
     assert!(matches!(outcome_of(Act::Admit(Box::new(member))), Outcome::Refused(_)), "no id would be left");
-    let genesis = genesis(3);
-    let cluster = genesis.cluster().unwrap();
+    let mut state = first_state(3);
     let act = Act::Drain { node: NodeId(1), drained: true };
-    let signed = key(99).sign(cluster, &Order { serial: u64::MAX, act }).unwrap();
+    let signed = key(99).sign(state.cluster, &Order { serial: u64::MAX, act }).unwrap();
     let command = codec::encode(&Command::Order(signed), COMMAND_FRAME_BYTES_MAX).unwrap();
-    let outcome = State::begin(cluster, &genesis).apply(1, &command);
+    let outcome = state.apply(1, &command);
     assert!(matches!(outcome, Outcome::Refused(_)), "no serial number would be left");
 }
 

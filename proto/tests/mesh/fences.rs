@@ -1,8 +1,6 @@
 //! An isolated node is fenced once, by one node at a time, and only as the fence policy allows.
 
-use crate::codes::raise;
 use crate::world::{home, www};
-use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::fence::{ATTEMPTS_MAX, FencePolicy, Fenced};
 use stead_proto::fence::{FenceAction, FenceStep};
@@ -189,7 +187,6 @@ fn neither_a_leader_nor_a_minority_can_fence_a_node() {
 
 /// Allows only n2 to power off isolated nodes, and isolates [`BAD`].
 fn power_off_by_n2(world: &mut World, change: impl FnOnce(&mut Site)) {
-    raise(world, MeshVersion::NEWEST);
     let (service, token_file) = ("hetzner".into(), "/etc/stead/fence.token".into());
     let step = FenceStep { action: FenceAction::PowerOff, service, token_file, server: None, region: None };
     let State { mut site, site_version, .. } = state(world);

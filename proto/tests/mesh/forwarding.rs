@@ -1,7 +1,7 @@
 //! Where nodes forward visitors, and which of them a name lists.
 
 use crate::isolation::others;
-use crate::restart::{raise_version, shut_down};
+use crate::restart::shut_down;
 use crate::routing::found_by_name;
 use crate::world::{World, home, key};
 use stead_proto::forward::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
@@ -79,8 +79,7 @@ fn a_name_lists_only_servers_that_can_forward_to_the_holder() {
 #[test]
 fn a_restarted_holder_takes_no_server_out_of_the_name() {
     let (mut world, all) = forwarding(Serve::One);
-    let holder = raise_version(&mut world);
-    all.into_iter().for_each(|node| connect(&mut world, node, &all));
+    let holder = world.holders()[0];
     world.run_ms(8_000);
     shut_down(&mut world, holder, Event::Restart);
     world.boot(holder);

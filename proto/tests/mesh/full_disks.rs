@@ -2,10 +2,9 @@
 
 use crate::databases::{protected, record};
 use crate::forwarding::forwarding;
-use crate::hosts::{newest, state};
+use crate::hosts::state;
 use crate::isolation::others;
 use crate::rebuilds::{change_site, leave, report};
-use crate::restart::raise_version;
 use crate::routing::{found_by_name, tell, unable};
 use crate::world::settled;
 use stead_proto::forward::Serve;
@@ -43,7 +42,7 @@ fn nothing_moves_to_a_server_that_is_full_too() {
 
 #[test]
 fn a_full_server_takes_over_last() {
-    let (mut world, holder) = newest();
+    let (mut world, holder) = settled(3);
     leave(&mut world, DAY_MS);
     let (full, other) = (others(&world, holder)[0], others(&world, holder)[1]);
     report(&mut world, full, UpkeepEvent::Full(true));
@@ -69,7 +68,6 @@ fn a_full_holder_hands_over_to_a_server_without_a_token_only_if_it_forwards() {
 #[test]
 fn a_voter_that_stores_nothing_loses_its_vote_until_it_has_room() {
     let (mut world, _) = settled(4);
-    raise_version(&mut world);
     change_site(&mut world, |site| {
         (site.charter.demote_after_ms, site.charter.promote_after_ms) = (5_000, 1_000)
     });

@@ -1,7 +1,6 @@
 //! Baselines, changed files and trials of firewall rules. The tests stand in for the scanner.
 
 use crate::external_checks::{demoted, told};
-use crate::restart::raise_version;
 use crate::world::{World, key, settled};
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::host::FirewallTrial;
@@ -20,7 +19,7 @@ const JOB: &str = "/etc/cron.d/job";
 
 #[test]
 fn a_new_key_moves_the_site_and_is_told_even_while_another_change_is_open() {
-    let (mut world, holder) = newest();
+    let (mut world, holder) = settled(3);
     scan(&mut world, holder, &[]);
     assert_eq!(state(&world).baselines.of[&holder].items.len(), 100);
     scan(&mut world, holder, &[JOB]);
@@ -46,7 +45,7 @@ fn a_new_key_moves_the_site_and_is_told_even_while_another_change_is_open() {
 #[test]
 fn during_an_absence_changed_files_demote_a_server_unless_another_has_some_too() {
     for (changed, is_demoted) in [(1, true), (2, false)] {
-        let (mut world, _) = newest();
+        let (mut world, _) = settled(3);
         (1..=3).for_each(|node| scan(&mut world, NodeId(node), &[]));
         (1..=changed).for_each(|node| scan(&mut world, NodeId(4 - node), &[JOB]));
         assert!(!demoted(&world, NodeId(3)));
@@ -58,7 +57,7 @@ fn during_an_absence_changed_files_demote_a_server_unless_another_has_some_too()
 
 #[test]
 fn an_announcement_delays_the_incident_about_files_but_not_that_about_a_key() {
-    let (mut world, node) = newest();
+    let (mut world, node) = settled(3);
     scan(&mut world, node, &[]);
     world.order(Act::AnnounceChanges { node, until_unix_ms: unix_ms(&world) + 60_000 });
     world.run_ms(100);
@@ -76,7 +75,7 @@ fn an_announcement_delays_the_incident_about_files_but_not_that_about_a_key() {
 
 #[test]
 fn a_new_key_on_every_server_leaves_the_site_served() {
-    let (mut world, _) = newest();
+    let (mut world, _) = settled(3);
     for names in [&[][..], &[KEY]] {
         (1..=3).for_each(|node| scan(&mut world, NodeId(node), names));
     }
@@ -89,7 +88,7 @@ fn a_new_key_on_every_server_leaves_the_site_served() {
 
 #[test]
 fn neither_a_server_nor_a_replay_can_put_a_key_into_a_complete_baseline() {
-    let (mut world, node) = newest();
+    let (mut world, node) = settled(3);
     scan(&mut world, node, &[]);
     let before = state(&world).baselines;
     let mut report =
@@ -106,7 +105,7 @@ fn neither_a_server_nor_a_replay_can_put_a_key_into_a_complete_baseline() {
 
 #[test]
 fn only_the_rules_on_trial_can_be_applied_and_any_can_be_removed() {
-    let (world, _) = newest();
+    let (world, _) = settled(3);
     let mut state = state(&world);
     let [mine, theirs] = [true, false].map(|ban| Firewall { ban, ..Firewall::for_site(&state.site) });
     let trial = |firewall: &Firewall| {
@@ -134,12 +133,6 @@ fn only_the_rules_on_trial_can_be_applied_and_any_can_be_removed() {
         );
         assert_eq!(state.apply(index, &command.encode_for(state.version).unwrap()), outcome);
     }
-}
-
-pub(crate) fn newest() -> (World, NodeId) {
-    let (mut world, _) = settled(3);
-    let holder = raise_version(&mut world);
-    (world, holder)
 }
 
 /// Lets a node find a hundred ordinary files and these, and follows the baseline for five seconds.

@@ -2,13 +2,14 @@
 //! accused of this.
 
 use stead_proto::codec;
-use stead_proto::command::{Command, Outcome, PlanReason, Refusal};
+use stead_proto::command::{Command, Outcome, PlanReason};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::{Event, Now};
 use stead_proto::outside::Front;
 use stead_proto::plan::Successor;
+use stead_proto::reason::Reason;
 use stead_proto::report::{Report, ServiceSeen};
 
 use crate::external_checks::told;
@@ -53,7 +54,7 @@ fn an_idle_holder_loses_its_lease_within_forty_seconds() {
         assert_eq!((world.holders(), refused_by(&world, bad)), (vec![next], vec![]), "n = {nodes}");
         let why = told(&world, &IncidentKind::Demoted(bad)).expect("an incident");
         assert!(
-            why.lines.iter().any(|line| line.to_string().contains("gives it to nobody who could")),
+            why.lines.iter().any(|line| line.to_string().contains("neither serves it nor hands it over")),
             "{why:#?}"
         );
     }
@@ -99,7 +100,7 @@ fn no_leader_plans_an_endpoint_for_itself_alone() {
         state.apply(state.applied + 1, &codec::encode(&command, COMMAND_FRAME_BYTES_MAX).unwrap())
     };
     let alone = plan.seats.iter().filter(|successor| successor.node == holder).cloned().collect();
-    assert!(matches!(planned(alone), Outcome::Refused(Refusal::Forbidden(_))));
+    assert_eq!(planned(alone), Outcome::Refused(Reason::PlanSeats.into()));
     assert_eq!(planned(plan.seats), Outcome::Done);
 }
 

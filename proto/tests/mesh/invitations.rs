@@ -54,12 +54,12 @@ fn a_new_ticket_replaces_the_old_one_for_the_same_name() {
     assert!(matches!(outcome, Outcome::Refused(Refusal::UnknownOperator)));
     assert_eq!(bare.order_of(TICKET + 1, 12, coming(4, Role::Learner)), Outcome::Done);
     for (act, why) in [
-        (invite(TICKET + 2, &name(1), 1_000), "there already"),
-        (invite(ANN, "x", 1_000), "cannot be a ticket's"),
-        (invite(TICKET + 2, "x", 40 * 86_400_000), "good for"),
+        (invite(TICKET + 2, &name(1), 1_000), "already has a node"),
+        (invite(ANN, "x", 1_000), "invalid or already in use"),
+        (invite(TICKET + 2, "x", 40 * 86_400_000), "at most 30 days"),
     ] {
-        let Outcome::Refused(Refusal::Forbidden(text)) = bare.order_of(ANN, 20, act) else { panic!("{why}") };
-        assert!(text.contains(why) || text.contains("already"), "{text}");
+        let Outcome::Refused(Refusal::Because(text)) = bare.order_of(ANN, 20, act) else { panic!("{why}") };
+        assert!(text.to_string().contains(why), "{text}");
     }
 }
 
@@ -79,10 +79,12 @@ fn a_ticket_admits_only_one_server_with_one_address() {
     let outcome = bare.order_of(TICKET, 11, Act::Admit(Box::new(everywhere)));
     assert!(matches!(outcome, Outcome::Refused(Refusal::Role { .. })), "{outcome:?}");
     let promoted = set(TICKET, OperatorRole::Admin);
-    for (act, why) in [(promoted, "key of a ticket"), (invite(1, "x", 1_000), "cannot be a ticket's")] {
+    for (act, why) in
+        [(promoted, "belongs to a ticket"), (invite(1, "x", 1_000), "invalid or already in use")]
+    {
         let outcome = bare.order_of(ANN, 12, act);
         assert!(
-            matches!(&outcome, Outcome::Refused(Refusal::Forbidden(text)) if text.contains(why)),
+            matches!(&outcome, Outcome::Refused(Refusal::Because(text)) if text.to_string().contains(why)),
             "{outcome:?}"
         );
     }

@@ -76,7 +76,7 @@ fn a_node_that_reports_its_own_flood_is_isolated_in_any_role() {
             assert!(!state.candidates().contains(&bad));
             let told = state.incidents.open(&IncidentKind::Isolated(bad)).expect("an incident");
             assert!(
-                told.lines.iter().any(|line| line.to_string().contains("its own detectors convict it")),
+                told.lines.iter().any(|line| line.to_string().contains("its own report proves")),
                 "{told:#?}"
             );
             assert_eq!(state.isolations.len(), 1);

@@ -24,8 +24,8 @@ fn drain(drained: bool) -> Act {
 
 #[track_caller]
 fn forbidden(outcome: Outcome, because: &str) {
-    let Outcome::Refused(Refusal::Forbidden(why)) = outcome else { panic!("{outcome:?}") };
-    assert!(why.contains(because), "{why}");
+    let Outcome::Refused(Refusal::Because(why)) = outcome else { panic!("{outcome:?}") };
+    assert!(why.to_string().contains(because), "{why}");
 }
 
 #[test]
@@ -60,15 +60,15 @@ fn old_orders_cannot_be_replayed_after_an_operator_is_added_again() {
 #[test]
 fn one_admin_always_remains_and_names_and_keys_are_unique() {
     let mut bare = BareState::new(3);
-    forbidden(bare.order_of(ANN, 10, dismiss(ANN)), "nobody else is an admin");
-    forbidden(bare.order_of(ANN, 10, set(ANN, "ann", Caretaker)), "nobody else is an admin");
+    forbidden(bare.order_of(ANN, 10, dismiss(ANN)), "the only admin");
+    forbidden(bare.order_of(ANN, 10, set(ANN, "ann", Caretaker)), "the only admin");
     forbidden(bare.order_of(ANN, 10, set(BOB, "ann", Admin)), "another operator is called ann");
-    forbidden(bare.order_of(ANN, 10, set(1, "bob", Admin)), "key of a node");
+    forbidden(bare.order_of(ANN, 10, set(1, "bob", Admin)), "belongs to a node");
     let name: Name = "bob".parse().unwrap();
     let no_key = Act::SetOperator { key: PublicKey([2; 32]), name, role: Admin };
-    forbidden(bare.order_of(ANN, 10, no_key), "no public key");
+    forbidden(bare.order_of(ANN, 10, no_key), "not a valid public key");
     assert_eq!(bare.order_of(ANN, 10, set(BOB, "bob", Admin)), Outcome::Done);
     assert_eq!(bare.order_of(BOB, 11, dismiss(ANN)), Outcome::Done);
     assert!(matches!(bare.order_of(ANN, 12, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
-    assert!(matches!(bare.order_of(BOB, 13, dismiss(ANN)), Outcome::Refused(Refusal::Unknown(_))));
+    forbidden(bare.order_of(BOB, 13, dismiss(ANN)), "no operator has this key");
 }

@@ -111,13 +111,13 @@ fn invalid_readmissions_are_refused() {
     let good = newcomer(unix_ms(&world) + 1_000);
     assert_eq!(check(OLD, good.clone()), Ok(()));
     for (old, member, why) in [
-        (NodeId(2), good.clone(), "not cut off"),
+        (NodeId(2), good.clone(), "not isolated"),
         (NodeId(9), good.clone(), "no node"),
-        (OLD, Member { standing: Standing::Active, ..good.clone() }, "on probation, or not at all"),
+        (OLD, Member { standing: Standing::Active, ..good.clone() }, "only be readmitted on probation"),
         (OLD, Member { role: Role::Voter, ..good.clone() }, "as a learner"),
-        (OLD, Member { name: "x".parse().unwrap(), ..good.clone() }, "under its name"),
-        (OLD, Member { key: key(3).public(), ..good.clone() }, "keys are never used twice"),
-        (OLD, Member { id: OLD, ..good.clone() }, "ids are never used twice"),
+        (OLD, Member { name: "x".parse().unwrap(), ..good.clone() }, "under the same name"),
+        (OLD, Member { key: key(3).public(), ..good.clone() }, "never accepted again"),
+        (OLD, Member { id: OLD, ..good.clone() }, "IDs cannot be reused"),
     ] {
         let refused = check(old, member).unwrap_err();
         assert!(refused.contains(why), "{refused}");

@@ -1,8 +1,8 @@
 //! Absences and rebuilds. The tests stand in for the builder's provider and for the new machine.
 
 use crate::external_checks::told;
-use crate::hosts::{newest, state, unix_ms};
-use crate::world::{World, key, member};
+use crate::hosts::{state, unix_ms};
+use crate::world::{World, key, member, settled};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::database::Record;
@@ -41,7 +41,7 @@ pub(crate) fn report(world: &mut World, node: NodeId, event: UpkeepEvent) {
 
 /// Three voters, with a budget of one server.
 fn prepared() -> World {
-    let (mut world, _) = newest();
+    let (mut world, _) = settled(3);
     let policy = RebuildPolicy {
         by: member(BUILDER.0).name,
         after_ms: AFTER_MS as u32,
@@ -291,7 +291,7 @@ fn neither_the_primary_of_a_database_nor_an_outage_before_the_absence_causes_a_r
 
 #[test]
 fn a_lock_at_the_provider_is_an_urgent_incident_until_it_is_lifted() {
-    let (mut world, kind) = (newest().0, IncidentKind::Locked(OLD));
+    let (mut world, kind) = (settled(3).0, IncidentKind::Locked(OLD));
     report(&mut world, BUILDER, UpkeepEvent::Locked([(OLD, "hetzner".into())].into()));
     assert!(
         kind.is_urgent()
@@ -303,7 +303,7 @@ fn a_lock_at_the_provider_is_an_urgent_incident_until_it_is_lifted() {
 
 #[test]
 fn the_error_page_is_an_incident_only_while_no_server_is_healthy() {
-    let (mut world, kind) = (newest().0, IncidentKind::ErrorPage(crate::world::www()));
+    let (mut world, kind) = (settled(3).0, IncidentKind::ErrorPage(crate::world::www()));
     for (node, healthy, is_open) in [(1, false, false), (2, false, false), (3, false, true), (2, true, false)]
     {
         world.service(NodeId(node), healthy);

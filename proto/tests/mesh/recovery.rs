@@ -1,7 +1,7 @@
 //! Recovery from a lost majority: the choice of the recovery node, the validity of the order, and the wait
 //! for peers at startup.
 
-use crate::world::{World, genesis, key, member, settled, www};
+use crate::world::{World, first_state, key, member, settled, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome, PlanReason, Refusal};
 use stead_proto::config::Change;
@@ -20,8 +20,7 @@ const APPLIED: u64 = 7;
 
 /// Three voters and a plan, up to entry 7.
 fn state() -> State {
-    let genesis = genesis(3);
-    let mut state = State::begin(genesis.cluster().unwrap(), &genesis);
+    let mut state = first_state(3);
     for index in 1..APPLIED {
         state.apply(index, &command(&Command::Probe));
     }
@@ -79,7 +78,7 @@ fn one_survivor_becomes_the_only_voter_and_lost_nodes_are_banned() {
     assert!(
         state.incidents.open(&IncidentKind::Recovery).unwrap().lines[0]
             .to_string()
-            .contains("without n2, n3")
+            .contains("removed n2, n3")
     );
     let again = Order { serial: 11, act: Act::Admit(Box::new(member(2))) };
     let again = Command::Order(key(99).sign(state.cluster, &again).unwrap());
@@ -102,9 +101,9 @@ fn a_recovery_needs_an_admin_and_fits_one_position_of_one_log() {
     let of_another = Recovery { digest: [9; 32], ..sound.clone() };
     refused(&state, &signed(&state, 99, 10, of_another), "another log");
     let needless = Recovery { lost: [NodeId(2)].into(), ..sound.clone() };
-    refused(&state, &signed(&state, 99, 10, needless), "most voters are still there");
+    refused(&state, &signed(&state, 99, 10, needless), "a majority of voters remains");
     let itself = Recovery { heir: NodeId(2), ..sound.clone() };
-    refused(&state, &signed(&state, 99, 10, itself), "cannot go on alone");
+    refused(&state, &signed(&state, 99, 10, itself), "cannot be recovered from");
     let order = signed(&state, 99, 10, sound);
     let (after, _) = applied(&state, &order);
     assert_eq!(after.check_order_at(APPLIED + 3, &order), Err(Refusal::Replayed));

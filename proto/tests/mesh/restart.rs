@@ -1,26 +1,14 @@
 //! A restart of the holder's agent does not move the endpoint, and costs no availability if it fails.
 
 use crate::isolation::others;
-use crate::world::{World, settled};
+use crate::world::{World, settled, settled_at};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, survives_restart};
 use stead_proto::order::Act;
-use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::GateSeen;
 use stead_proto::site::{Driver, EndpointSpec};
 use stead_proto::time::Span;
-
-/// Lets every node agree to the newest mesh version at once, by a restart. Returns the holder.
-pub(crate) fn raise_version(world: &mut World) -> NodeId {
-    for id in world.nodes.keys().copied().collect::<Vec<_>>() {
-        world.node(id).ready_when = ReadyWhen { up_for: Span::ZERO, ..ReadyWhen::default() };
-        world.boot(id);
-    }
-    world.run_ms(3_000);
-    assert_eq!(world.version(), MeshVersion::NEWEST);
-    world.holders()[0]
-}
 
 /// Delivers `event`, and ends the agent when its core has stopped.
 pub(crate) fn shut_down(world: &mut World, id: NodeId, event: Event) {
@@ -35,12 +23,6 @@ pub(crate) fn shut_down(world: &mut World, id: NodeId, event: Event) {
     world.tell_raft();
 }
 
-fn newest(nodes: u64) -> (World, NodeId) {
-    let (mut world, _) = settled(nodes);
-    let holder = raise_version(&mut world);
-    (world, holder)
-}
-
 fn assert_holds(world: &mut World, holder: NodeId, ms: u64) {
     for at_ms in 0..ms {
         world.run_ms(1);
@@ -51,7 +33,7 @@ fn assert_holds(world: &mut World, holder: NodeId, ms: u64) {
 #[test]
 fn a_holder_that_restarts_serves_without_a_gap() {
     for nodes in [2, 3, 5] {
-        let (mut world, holder) = newest(nodes);
+        let (mut world, holder) = settled(nodes);
         for _ in 0..2 {
             shut_down(&mut world, holder, Event::Restart);
             assert_holds(&mut world, holder, 2_500);
@@ -63,7 +45,7 @@ fn a_holder_that_restarts_serves_without_a_gap() {
 
 #[test]
 fn an_agent_that_does_not_return_is_succeeded_when_its_prolonged_lease_ends() {
-    let (mut world, holder) = newest(3);
+    let (mut world, holder) = settled(3);
     shut_down(&mut world, holder, Event::Restart);
     assert_holds(&mut world, holder, 2_840);
     let (_, ms) = world.until_served(Some(holder), 1_000);
@@ -78,7 +60,7 @@ fn a_prolonged_lease_delays_no_move_and_no_handover() {
         |world, node| shut_down(world, node, Event::Stop),
     ];
     for fault in faults {
-        let (mut world, holder) = newest(3);
+        let (mut world, holder) = settled(3);
         shut_down(&mut world, holder, Event::Restart);
         world.boot(holder);
         assert_holds(&mut world, holder, 600);
@@ -90,7 +72,7 @@ fn a_prolonged_lease_delays_no_move_and_no_handover() {
 
 #[test]
 fn a_holder_whose_lease_is_not_prolonged_closes_its_gate_before_it_exits() {
-    let (mut world, holder) = newest(3);
+    let (mut world, holder) = settled(3);
     world.isolate(holder, true);
     shut_down(&mut world, holder, Event::Restart);
     assert_eq!(world.holders().iter().find(|node| **node == holder), None);
@@ -98,8 +80,7 @@ fn a_holder_whose_lease_is_not_prolonged_closes_its_gate_before_it_exits() {
 
 #[test]
 fn in_an_older_mesh_a_restart_hands_over() {
-    let (mut world, holder) = settled(3);
-    assert!(world.version() < MeshVersion(6));
+    let (mut world, holder) = settled_at(3, MeshVersion(5));
     shut_down(&mut world, holder, Event::Restart);
     let (_, ms) = world.until_served(Some(holder), 1_000);
     assert!(ms <= 10, "{ms} ms");

@@ -1,9 +1,9 @@
 //! Rollouts of configuration files. The tests stand in for the task that installs them.
 
 use crate::external_checks::told;
-use crate::hosts::{newest, state};
+use crate::hosts::state;
 use crate::rebuilds::{change_site, report};
-use crate::world::{World, web};
+use crate::world::{World, settled, web};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::UpkeepEvent;
@@ -43,7 +43,7 @@ fn servers_with(world: &World, number: u8) -> usize {
 
 #[test]
 fn a_version_reaches_one_server_at_a_time_and_the_holder_last() {
-    let (mut world, holder) = newest();
+    let (mut world, holder) = settled(3);
     apply(&mut world, 1);
     world.run_ms(10_000);
     for servers in 1..=3 {
@@ -55,7 +55,7 @@ fn a_version_reaches_one_server_at_a_time_and_the_holder_last() {
 
 #[test]
 fn a_failure_returns_all_servers_to_the_last_good_version_until_another_one_works() {
-    let (mut world, kind) = (newest().0, IncidentKind::Configuration(web()));
+    let (mut world, kind) = (settled(3).0, IncidentKind::Configuration(web()));
     apply(&mut world, 1);
     for _ in 0..3 {
         end_trial(&mut world, None);
@@ -74,7 +74,7 @@ fn a_failure_returns_all_servers_to_the_last_good_version_until_another_one_work
 
 #[test]
 fn a_server_that_falls_silent_in_its_trial_stops_the_rollout_and_one_that_was_down_before_does_not() {
-    let (mut world, _) = newest();
+    let (mut world, _) = settled(3);
     apply(&mut world, 1);
     let lost = state(&world).rollout(&web()).unwrap().trying.unwrap();
     world.crash(lost);

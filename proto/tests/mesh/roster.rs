@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::world::{World, genesis, key, member, settled, www};
+use crate::world::{World, first_state, key, member, settled, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::{NodeId, PublicKey};
@@ -26,8 +26,7 @@ pub(crate) struct BareState {
 
 impl BareState {
     pub(crate) fn new(nodes: u64) -> Self {
-        let genesis = genesis(nodes);
-        Self { state: State::begin(genesis.cluster().unwrap(), &genesis) }
+        Self { state: first_state(nodes) }
     }
 
     fn order(&mut self, act: Act) -> Outcome {
@@ -49,8 +48,8 @@ impl BareState {
     #[track_caller]
     fn refuses(&mut self, member: Member, because: &str) {
         let before = self.state.members.clone();
-        let Outcome::Refused(Refusal::Forbidden(why)) = self.admit(member) else { panic!("not refused") };
-        assert!(why.contains(because), "{why}");
+        let Outcome::Refused(Refusal::Because(why)) = self.admit(member) else { panic!("not refused") };
+        assert!(why.to_string().contains(because), "{why}");
         assert_eq!(self.state.members, before);
     }
 }
@@ -99,11 +98,11 @@ fn a_removed_nodes_name_is_free_again_and_its_id_and_key_never_are() {
     assert_eq!(bare.admit(learner(4)), Outcome::Done);
     assert_eq!(bare.order(Act::Remove(NodeId(4))), Outcome::Done);
     let again = |id, key: PublicKey| Member { id: NodeId(id), key, ..learner(4) };
-    bare.refuses(again(4, key(44).public()), "never used twice");
+    bare.refuses(again(4, key(44).public()), "cannot be reused");
     bare.refuses(again(5, key(4).public()), "was removed");
     assert_eq!(bare.admit(again(5, key(44).public())), Outcome::Done);
     assert_eq!(bare.state.member_named("n4").unwrap().id, NodeId(5));
-    bare.refuses(again(6, key(45).public()), "is there already");
+    bare.refuses(again(6, key(45).public()), "already has a node");
     assert!(bare.state.incidents.open(&IncidentKind::Roster).is_some_and(|i| i.lines.len() == 3));
 }
 
@@ -127,15 +126,15 @@ fn the_memory_of_removed_keys_is_bounded() {
 fn a_key_that_is_an_operators_or_none_at_all_is_refused() {
     let mut bare = BareState::new(3);
     let operator = bare.state.operators.keys().copied().next().unwrap();
-    bare.refuses(Member { key: operator, ..learner(4) }, "operator's key");
+    bare.refuses(Member { key: operator, ..learner(4) }, "belongs to an operator");
     // All zeros is a point of small order, for which signatures can be forged.
-    bare.refuses(Member { key: PublicKey([0; 32]), ..learner(4) }, "no public key");
+    bare.refuses(Member { key: PublicKey([0; 32]), ..learner(4) }, "not a valid public key");
 }
 
 #[test]
 fn more_voters_than_there_can_be_are_refused_at_once_instead_of_waiting_for_ever() {
     let mut bare = BareState::new(VOTERS_MAX as u64);
-    bare.refuses(member(20), "make it a learner");
+    bare.refuses(member(20), "Make this node a learner");
     assert_eq!(bare.admit(learner(21)), Outcome::Done);
     let promote = |role| Act::SetRole { node: NodeId(21), role };
     assert!(matches!(bare.order(promote(Role::Witness)), Outcome::Refused(_)));

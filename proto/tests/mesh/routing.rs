@@ -1,8 +1,6 @@
 //! Endpoints whose visitors a DNS service or a provider routes.
 
-use crate::codes::raise;
-use crate::world::{self, World, www};
-use stead_proto::codec::versions::MeshVersion;
+use crate::world::{World, settled, www};
 use stead_proto::dns::{self, Dns};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
@@ -11,14 +9,6 @@ use stead_proto::order::Act;
 use stead_proto::roster::Role;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::Driver;
-
-/// Raises the mesh version, because older ones do not support routing.
-fn settled(nodes: u64) -> (World, NodeId) {
-    let (mut world, holder) = world::settled(nodes);
-    raise(&mut world, MeshVersion::NEWEST);
-    world.run_ms(1_000);
-    (world, holder)
-}
 
 /// Sets the routing progress of `node`.
 pub(crate) fn tell(world: &mut World, node: NodeId, progress: Progress) {

@@ -61,7 +61,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
         let (why, _) = told(&world, leader).expect("an incident");
         let name = format!("n{}", bad.0);
         assert!(
-            why.ends_with(&format!("the isolation of {name}; the others elected another leader")),
+            why.ends_with(&format!("the isolation of {name} for 3 s; the others elected another leader")),
             "{why}"
         );
     }
@@ -104,7 +104,7 @@ fn a_leader_that_drops_an_order_is_deposed_and_may_lead_again_later() {
     assert!((3_000..7_000).contains(&ms), "{ms} ms");
     world.run_ms(2_000);
     let (why, over) = told(&world, leader).expect("an incident");
-    assert!(why.contains("an order of ann") && !over, "{why}");
+    assert!(why.contains("a command of ann") && !over, "{why}");
     world.run_ms(LEADER_REJECTED_FOR.as_ms() + 4_000);
     assert!(told(&world, leader).unwrap().1);
     world.crash(world.leader.unwrap());
@@ -267,7 +267,7 @@ fn a_leader_that_plans_an_unserved_endpoint_for_ever_is_deposed() {
         assert!(served.len() == 1 && served[0] != holder, "n = {nodes}, each {every_ms} ms: {served:?}");
         assert_ne!(world.leader, Some(holder));
         let (why, _) = told(&world, holder).expect("an incident");
-        assert!(why.contains("a plan that lasts"), "{why}");
+        assert!(why.contains("a stable failover plan"), "{why}");
     }
 }
 

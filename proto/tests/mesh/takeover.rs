@@ -149,9 +149,13 @@ fn a_takeover_is_recorded_in_incidents() {
     world.until_served(Some(holder), 3_000);
     world.run_ms(6_000);
     let state = world.state_at(world.log.len());
-    let texts: Vec<String> = state.incidents.iter().map(|i| format!("{}: {:?}", i.matter, i.lines)).collect();
+    let texts: Vec<String> = state
+        .incidents
+        .iter()
+        .map(|incident| format!("{}: {}", incident.matter, incident.lines[0]))
+        .collect();
     assert!(
-        texts.iter().any(|t| t.contains("endpoint www moved") && t.contains("fell silent")),
+        texts.iter().any(|t| t.contains("endpoint www moved") && t.contains("stopped responding")),
         "{texts:#?}"
     );
     assert!(texts.iter().any(|t| t.contains("lost")), "{texts:#?}");

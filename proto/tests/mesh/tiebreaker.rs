@@ -1,9 +1,7 @@
 //! Two voters with a DNS record as their third vote. The DNS service takes 800 ms for each request.
 
-use crate::codes::raise;
 use crate::notifications::{name_recipient, titles};
 use crate::world::{World, settled, www};
-use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::{Command, PlanReason};
 use stead_proto::config::Config;
 use stead_proto::dns::{self, Dns};
@@ -34,7 +32,6 @@ fn config(world: &World) -> Config {
 /// The world, the holder, and the other voter.
 fn two() -> (World, NodeId, NodeId) {
     let (mut world, _) = settled(2);
-    raise(&mut world, MeshVersion::NEWEST);
     world.run_ms(10_000);
     assert!(config(&world).pair.is_some());
     change(&mut world, |site| {

@@ -8,41 +8,52 @@ use stead_proto::readiness::{Readiness, ReadyWhen};
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
 
-use crate::world::{World, key};
+use crate::world::{World, key, settled_at};
 
 const MINUTE_MS: u64 = 60_000;
 const FIRST: MeshVersion = MeshVersion(1);
 const NEWEST: MeshVersion = MeshVersion::NEWEST;
+const PREVIOUS: MeshVersion = MeshVersion(NEWEST.0 - 1);
 
-fn version(world: &World) -> MeshVersion {
-    world.state_at(world.log.len()).version
+/// Restarts a node with this release.
+fn upgrade(world: &mut World, node: NodeId) {
+    world.crash(node);
+    world.node(node).ready_when = ReadyWhen::default();
+    world.boot(node);
+}
+
+#[test]
+fn a_new_mesh_has_the_newest_version_at_once() {
+    let mut world = World::start(3);
+    world.run_ms(1_000);
+    assert_eq!(world.version(), NEWEST);
 }
 
 #[test]
 fn the_version_rises_once_every_member_has_run_the_new_release_for_a_while() {
-    let mut world = World::start(3);
-    world.run_ms(9 * MINUTE_MS);
-    assert_eq!(version(&world), FIRST, "a server may still go back to the release before");
-    world.run_ms(2 * MINUTE_MS);
-    assert_eq!(version(&world), NEWEST);
+    for old in [FIRST, PREVIOUS] {
+        let (mut world, _) = settled_at(3, old);
+        for node in (1..=3).map(NodeId) {
+            upgrade(&mut world, node);
+        }
+        world.run_ms(9 * MINUTE_MS);
+        assert_eq!(world.version(), old, "a server may still go back to the release before");
+        world.run_ms(2 * MINUTE_MS);
+        assert_eq!(world.version(), NEWEST);
+    }
 }
 
 #[test]
 fn one_member_of_an_older_release_keeps_the_version_down_until_it_is_upgraded() {
-    let mut world = World::start(3);
-    let old = NodeId(3);
-    let reads_first = ReadyWhen { version_max: FIRST, ..ReadyWhen::default() };
-    world.nodes.get_mut(&old).unwrap().ready_when = reads_first;
-    world.crash(old);
-    world.boot(old);
+    let (mut world, _) = settled_at(3, PREVIOUS);
+    upgrade(&mut world, NodeId(1));
+    upgrade(&mut world, NodeId(2));
     world.run_ms(12 * MINUTE_MS);
-    assert_eq!(version(&world), FIRST);
+    assert_eq!(world.version(), PREVIOUS);
 
-    world.crash(old);
-    world.nodes.get_mut(&old).unwrap().ready_when = ReadyWhen::default();
-    world.boot(old);
+    upgrade(&mut world, NodeId(3));
     world.run_ms(11 * MINUTE_MS);
-    assert_eq!(version(&world), NEWEST);
+    assert_eq!(world.version(), NEWEST);
 }
 
 /// The initial state, and statements by `nodes` at index `applied` that they read the newest version.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::{key, settled, www};
-use stead_proto::command::{Outcome, Refusal};
+use stead_proto::command::Outcome;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, DRILL_MS_MAX};
 use stead_proto::mesh::Now;
 use stead_proto::order::{Act, Drill, Order};
+use stead_proto::reason::Reason;
 use stead_proto::report::Report;
 use stead_proto::roster::Role;
 use stead_proto::state::State;
@@ -79,10 +80,10 @@ fn one_drill_runs_at_a_time_and_ends_with_its_result() {
         (outcome, state.plans[&www()].seats[0].node, open)
     };
     let began = 2_000_000_000_000;
-    assert!(matches!(order(Drill::Back(holder), began).0, Outcome::Refused(Refusal::Forbidden(_))));
+    assert_eq!(order(Drill::Back(holder), began).0, Outcome::Refused(Reason::NoDrill.into()));
     assert_eq!(order(Drill::There(other), began + 1), (Outcome::Done, other, true));
     let (twice, ..) = order(Drill::There(other), began + 2);
-    assert!(matches!(twice, Outcome::Refused(Refusal::Forbidden(why)) if why.contains("under way")));
+    assert_eq!(twice, Outcome::Refused(Reason::DrillUnderWay { endpoint: www() }.into()));
     assert_eq!(order(Drill::Back(holder), began + 3), (Outcome::Done, holder, true));
     assert_eq!(order(Drill::Over("it went".into()), began + 4), (Outcome::Done, holder, false));
     assert_eq!(order(Drill::There(other), began + 5).0, Outcome::Done);

@@ -86,6 +86,12 @@ pub(crate) fn genesis(nodes: u64) -> Genesis {
     }
 }
 
+/// The state of a new mesh that has raised its version, without the entry that did it.
+pub(crate) fn first_state(nodes: u64) -> State {
+    let genesis = genesis(nodes);
+    State { version: MeshVersion::NEWEST, ..State::begin(genesis.cluster().unwrap(), &genesis) }
+}
+
 pub(crate) struct Node {
     pub(crate) mesh: Option<Mesh>,
     pub(crate) records: Option<Records>,
@@ -196,7 +202,13 @@ pub(crate) struct World {
 pub(crate) type Falsify = fn(&mut Report);
 
 impl World {
+    /// A new mesh. It raises its version to the newest within its first moments.
     pub(crate) fn start(nodes: u64) -> Self {
+        Self::start_at(nodes, MeshVersion::NEWEST)
+    }
+
+    /// A new mesh of a release whose newest version is `version`.
+    pub(crate) fn start_at(nodes: u64, version: MeshVersion) -> Self {
         // These tests simulate hours, and real signatures would dominate the run time. Signing has its own
         // tests.
         #[cfg(feature = "weaken")]
@@ -248,13 +260,22 @@ impl World {
             without_dns: BTreeSet::new(),
         };
         for id in (1..=nodes).map(NodeId) {
-            world.join(id, None);
+            world.install(id, None, version);
         }
         world
     }
 
     /// The very first start of a node.
     pub(crate) fn join(&mut self, id: NodeId, seed: Option<Seed>) {
+        self.install(id, seed, MeshVersion::NEWEST);
+    }
+
+    fn install(&mut self, id: NodeId, seed: Option<Seed>, version_max: MeshVersion) {
+        let ready_when = if version_max == MeshVersion::NEWEST {
+            ReadyWhen::default()
+        } else {
+            ReadyWhen { version_max, up_for: Span::ZERO }
+        };
         let node = Node {
             mesh: None,
             records: None,
@@ -273,7 +294,7 @@ impl World {
             voted_for: None,
             gate: Instant::ZERO,
             slack_ms: 0,
-            ready_when: ReadyWhen::default(),
+            ready_when,
             moved: false,
             seed,
             unserved_ms: 0,
@@ -320,7 +341,7 @@ impl World {
             seed: id.0,
             gate: GateSeen { rung: "test".into(), slack_ms: node.slack_ms, shortfalls: Vec::new() },
             uplink: self.uplink.clone(),
-            ready_when: node.ready_when,
+            ready_when: node.ready_when.at_start(own.incarnation),
             moved: node.moved,
         };
         node.mesh = Some(Mesh::new(now, start));
@@ -710,11 +731,17 @@ impl World {
     }
 }
 
+/// A new mesh of the newest version, and the node that serves.
 pub(crate) fn settled(nodes: u64) -> (World, NodeId) {
-    let mut world = World::start(nodes);
+    settled_at(nodes, MeshVersion::NEWEST)
+}
+
+/// Like [`settled`], with a release whose newest version is `version`.
+pub(crate) fn settled_at(nodes: u64, version: MeshVersion) -> (World, NodeId) {
+    let mut world = World::start_at(nodes, version);
     let (holder, _) = world.until_served(None, 5_000);
     world.run_ms(3_000);
-    assert_eq!(world.holders(), [holder]);
+    assert_eq!((world.holders(), world.version()), (vec![holder], version));
     (world, holder)
 }
 
