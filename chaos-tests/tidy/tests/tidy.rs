@@ -49,16 +49,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("deploy", &["stead-proto"]),
     (
         "chaos-tests/lab",
-        &["stead-proto", "stead-node", "stead-deploy", "stead", "stead-sim", "stead-test-needs"],
+        &[
+            "stead-proto",
+            "stead-node",
+            "stead-deploy",
+            "stead",
+            "stead-sim",
+            "stead-test-needs",
+            "stead-test-world",
+        ],
     ),
     ("chaos-tests/machines", &["stead-run", "stead-test-needs", "stead-tidy"]),
     ("chaos-tests/needs", &[]),
     ("chaos-tests/needs/attribute", &["stead-test-needs"]),
     ("chaos-tests/needs/summary", &[]),
     ("chaos-tests/run", &[]),
-    ("chaos-tests/sim", &["stead-proto"]),
+    ("chaos-tests/sim", &["stead-proto", "stead-test-world"]),
     ("chaos-tests/tidy", &[]),
     ("chaos-tests/vopr", &["stead-proto", "stead-node", "stead-sim"]),
+    ("chaos-tests/world", &["stead-proto"]),
 ];
 /// The allowed dependencies of `proto`: encodings, signatures, hashes and errors. None does I/O.
 const PROTO_MAY_USE: [&str; 8] =

@@ -1,7 +1,5 @@
 //! Logins and open ports. The tests stand in for each server's sshd and firewall.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::external_checks::{demoted, known, state, told};
 use crate::world::World;
 use stead_proto::host::access::LoginResult;
@@ -10,49 +8,22 @@ use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
-use stead_proto::outside::{AccessCheck, AccessResult};
 use stead_proto::site::Watch;
 use stead_proto::site::firewall::Ports;
-use stead_proto::time::{Instant, Span};
+use stead_proto::time::Span;
 
 const HALF_AN_HOUR_MS: u64 = 1_800_000;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 
-/// The keys are the checking node and the checked one.
-#[derive(Default)]
-pub(crate) struct Servers {
-    failures: BTreeMap<(NodeId, NodeId), LoginResult>,
-    filtered: BTreeSet<(NodeId, NodeId)>,
-    logins: Vec<(Instant, (NodeId, NodeId))>,
-}
-
-impl Servers {
-    pub(crate) fn answer(&mut self, now: Instant, from: NodeId, check: AccessCheck) -> AccessResult {
-        match check {
-            AccessCheck::Login { node, .. } => {
-                self.logins.push((now, (from, node)));
-                AccessResult::Login {
-                    node,
-                    result: self.failures.get(&(from, node)).copied().or(Some(LoginResult::Works)),
-                }
-            }
-            AccessCheck::Ports { node, mut ports, .. } => {
-                ports.retain(|_| !self.filtered.contains(&(from, node)));
-                AccessResult::Ports { node, open: ports }
-            }
-        }
-    }
-}
-
 #[test]
 fn each_server_logs_in_to_each_other_twice_an_hour_and_only_if_the_site_says_so() {
     let mut world = mesh();
-    assert_eq!(world.access.logins, []);
+    assert_eq!(world.outside.access.logins, []);
     watch(&mut world, |watch| watch.login = Some("root".into()));
     world.run_ms(HALF_AN_HOUR_MS);
-    assert_eq!(world.access.logins.len(), 2 * 6);
+    assert_eq!(world.outside.access.logins.len(), 2 * 6);
 }
 
 #[test]
@@ -69,7 +40,7 @@ fn a_lockout_is_told_soon_after_the_files_change_and_ends_when_they_are_repaired
 fn a_lockout_is_found_without_the_agent_of_that_server() {
     let mut world = with_logins();
     world.crash(B);
-    world.access.failures = [A, C].map(|from| ((from, B), LoginResult::NoShell)).into();
+    world.outside.access.failures = [A, C].map(|from| ((from, B), LoginResult::NoShell)).into();
     world.run_ms(HALF_AN_HOUR_MS);
     assert!(told(&world, &IncidentKind::LoginFails(B)).is_some());
 }
@@ -84,12 +55,13 @@ fn one_server_whose_key_is_missing_causes_no_incident() {
 #[test]
 fn no_more_than_three_logins_fail_in_half_an_hour_however_often_the_files_change() {
     let mut world = with_logins();
-    world.access.logins.clear();
+    world.outside.access.logins.clear();
     for change in 0..130 {
         change_sshd(&mut world, &[A, C], LoginResult::KeyRefused, change % 2);
     }
-    let times =
-        Vec::from_iter(world.access.logins.iter().filter(|(_, pair)| *pair == (A, B)).map(|(at, _)| *at));
+    let times = Vec::from_iter(
+        world.outside.access.logins.iter().filter(|(_, pair)| *pair == (A, B)).map(|(at, _)| *at),
+    );
     assert!(
         times.len() > 3
             && times.windows(4).all(|four| four[3].since(four[0]) > Span::from_ms(HALF_AN_HOUR_MS))
@@ -109,12 +81,12 @@ fn a_server_that_accepts_a_wrong_key_is_demoted_and_not_isolated() {
 fn a_port_is_an_incident_while_most_peers_can_connect_and_the_site_does_not_name_it() {
     let mut world = mesh();
     let is_told = |world: &World| told(world, &IncidentKind::OpenPorts(B)).is_some();
-    world.access.filtered.insert((A, B));
+    world.outside.access.filtered.insert((A, B));
     world.handle(B, Event::Listening([22, 80, 6_379].map(|port| (port, "redis".into())).into()));
     world.run_ms(10_000);
     assert!(!is_told(&world), "a firewall admits only one peer");
 
-    world.access.filtered.clear();
+    world.outside.access.filtered.clear();
     world.run_ms(190_000);
     let lines = told(&world, &IncidentKind::OpenPorts(B)).unwrap().lines;
     assert!(lines.len() == 2 && lines[0].to_string().starts_with("port 6379 of n2 (redis)"), "{lines:?}");
@@ -151,7 +123,7 @@ fn watch(world: &mut World, change: impl FnOnce(&mut Watch)) {
 
 /// From now on, B gives `result` to these peers, and reports this many login keys.
 fn change_sshd(world: &mut World, peers: &[NodeId], result: LoginResult, login_keys: u16) {
-    world.access.failures = peers.iter().map(|from| ((*from, B), result)).collect();
+    world.outside.access.failures = peers.iter().map(|from| ((*from, B), result)).collect();
     let revision = state(world).baselines.revision(B);
     world.handle(
         B,

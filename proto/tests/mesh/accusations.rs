@@ -53,7 +53,7 @@ fn say(world: &mut World, from: u64, accusation: &Accusation, signer: u64) -> Ve
 /// Every (observer, subject) of an isolation.
 fn isolations(world: &World) -> Vec<(NodeId, NodeId)> {
     let of = |(id, node): (&NodeId, &crate::world::Node)| {
-        node.refused.iter().map(|subject| (*id, *subject)).collect::<Vec<_>>()
+        node.decided.refused.iter().map(|subject| (*id, *subject)).collect::<Vec<_>>()
     };
     world.nodes.iter().flat_map(of).collect()
 }
@@ -145,12 +145,13 @@ fn two_flooding_nodes_are_isolated_in_a_mesh_of_seven_but_not_of_three() {
 
     let (mut world, _) = settled(7);
     for bad in [2, 3] {
-        world.deaf.insert(NodeId(bad));
+        world.net.deaf.insert(NodeId(bad));
         flood(&mut world, NodeId(bad));
     }
     world.run_ms(10_000);
     for honest in [1, 4, 5, 6, 7] {
-        let refused: Vec<u64> = world.nodes[&NodeId(honest)].refused.iter().map(|node| node.0).collect();
+        let refused: Vec<u64> =
+            world.nodes[&NodeId(honest)].decided.refused.iter().map(|node| node.0).collect();
         assert_eq!(refused, [2, 3], "node {honest}");
     }
     assert_eq!(world.state_at(world.log.len()).isolations.len(), 2);
@@ -160,7 +161,7 @@ fn two_flooding_nodes_are_isolated_in_a_mesh_of_seven_but_not_of_three() {
 fn an_isolation_survives_a_roster_change_and_an_election() {
     let (mut world, _) = settled(5);
     let bad = world.leader.unwrap();
-    world.deaf.insert(bad);
+    world.net.deaf.insert(bad);
     flood(&mut world, bad);
     // The roster changes and the leader disappears just as the accusations are sent.
     world.run_ms(1_020);
@@ -170,7 +171,7 @@ fn an_isolation_survives_a_roster_change_and_an_election() {
     world.run_ms(15_000);
     let honest: Vec<NodeId> = world.nodes.keys().copied().filter(|node| *node != bad).collect();
     for node in honest {
-        assert!(world.nodes[&node].refused.contains(&bad), "{node}");
+        assert!(world.nodes[&node].decided.refused.contains(&bad), "{node}");
     }
     let state = world.state_at(world.log.len());
     assert!(state.is_isolated(bad) && state.isolations.len() == 1, "{:?}", state.isolations.keys());
@@ -180,7 +181,7 @@ fn an_isolation_survives_a_roster_change_and_an_election() {
 fn accusations_by_an_isolated_node_are_ignored() {
     let (mut world, _) = settled(5);
     let bad = NodeId(5);
-    world.deaf.insert(bad);
+    world.net.deaf.insert(bad);
     flood(&mut world, bad);
     world.run_ms(15_000);
     assert_eq!(isolations(&world).len(), 4);
@@ -219,7 +220,7 @@ fn demotions_end_when_isolations_leave_too_few_possible_leaders() {
     for hostile in [NodeId(4), NodeId(5)] {
         flood(&mut world, hostile);
         world.run_ms(20_000);
-        assert!(world.nodes[&NodeId(3)].refused.contains(&hostile));
+        assert!(world.nodes[&NodeId(3)].decided.refused.contains(&hostile));
     }
     assert_eq!(demoted(&world, 3), []);
 }
@@ -257,7 +258,7 @@ fn two_of_five_demote_no_node_and_a_majority_never_demotes_all() {
 fn one_of_two_nodes_that_yield_to_each_other_serves() {
     for (one, other, third) in [(1, 2, 3), (2, 3, 1), (3, 1, 2)] {
         let (mut world, _) = settled(3);
-        world.ignores_accusations.extend([NodeId(one), NodeId(other)]);
+        world.net.ignores_accusations.extend([NodeId(one), NodeId(other)]);
         for (victim, liar) in [(one, other), (other, one)] {
             for by in [liar, third] {
                 let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim, by) };
@@ -297,7 +298,7 @@ fn a_leader_is_not_rejected_if_no_other_node_may_lead() {
     give_order(&mut world, &[one, other]);
     for _ in 0..100 {
         world.run_ms(100);
-        let left = [one, other].map(|node| world.nodes[&node].rejected_leaders.contains(&leader));
+        let left = [one, other].map(|node| world.nodes[&node].decided.rejected_leaders.contains(&leader));
         assert_eq!((left, world.leader), ([false, false], Some(leader)), "{:?}", world.now);
     }
 }

@@ -12,8 +12,8 @@ const NEW: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));
 #[test]
 fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
     let (mut world, holder) = known(3);
-    world.moved_to.insert(holder, NEW);
-    world.elsewhere.insert(holder, NEW);
+    world.outside.moved_to.insert(holder, NEW);
+    world.net.elsewhere.insert(holder, NEW);
     // Two peers must confirm, and they check in turns.
     world.run_ms(400_000);
     assert_eq!(state(&world).members[&holder].addresses, [SocketAddr::new(NEW, 7832)]);
@@ -27,7 +27,7 @@ fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
 #[test]
 fn a_stolen_key_moves_no_server() {
     let (mut world, holder) = known(3);
-    world.elsewhere.insert(holder, NEW);
+    world.net.elsewhere.insert(holder, NEW);
     world.run_ms(400_000);
     assert_eq!(state(&world).members[&holder].addresses, [SocketAddr::new(home(holder), 7832)]);
     assert!(!demoted(&world, holder));
@@ -36,9 +36,9 @@ fn a_stolen_key_moves_no_server() {
 #[test]
 fn an_ssh_server_is_checked_once_in_three_minutes_by_all_peers_together() {
     let (mut world, holder) = known(5);
-    world.ssh_looks.clear();
+    world.outside.ssh_looks.clear();
     world.run_ms(3_600_000);
-    let looks: Vec<_> = world.ssh_looks.iter().filter(|(_, node)| *node == holder).collect();
+    let looks: Vec<_> = world.outside.ssh_looks.iter().filter(|(_, node)| *node == holder).collect();
     let closest = looks.windows(2).map(|pair| pair[1].0.since(pair[0].0).as_ms()).min().unwrap();
     assert!(closest >= 180_000, "{closest} ms");
     assert!((15..=20).contains(&looks.len()), "{} looks in an hour", looks.len());

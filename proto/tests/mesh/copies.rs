@@ -9,7 +9,7 @@ use crate::isolation::others;
 use crate::world::{World, settled};
 
 fn joined(world: &World, node: NodeId) -> bool {
-    world.nodes[&node].joined
+    world.nodes[&node].decided.joined
 }
 
 /// The disk of a node that is down boots on another machine.

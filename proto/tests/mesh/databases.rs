@@ -25,7 +25,7 @@ fn a_copy_takes_over_together_with_the_endpoint() {
 #[test]
 fn a_copy_that_alone_has_lost_the_primary_does_not_take_over() {
     let (mut world, [primary, copy, _]) = protected(false);
-    world.cut.extend([(primary, copy), (copy, primary)]);
+    world.net.cut.extend([(primary, copy), (copy, primary)]);
     world.run_ms(10_000);
     assert_eq!(record(&world).primary, primary);
 }
@@ -104,7 +104,7 @@ fn an_isolated_primary_is_replaced() {
 fn a_primary_does_not_stay_the_leader() {
     let (mut world, [primary, ..]) = protected(true);
     world.run_ms(11_000);
-    assert!(world.nodes[&primary].rejected_leaders.contains(&primary));
+    assert!(world.nodes[&primary].decided.rejected_leaders.contains(&primary));
 }
 
 /// The primary, which holds the endpoint; its synchronous copy, which offers to take over; and another copy.

@@ -46,7 +46,7 @@ fn no_node_rebuilds_without_a_majority_digest() {
 #[test]
 fn a_liar_cannot_make_an_honest_node_give_up_its_state() {
     let (mut world, _) = settled(3);
-    world.dishonest.insert(NodeId(2), (|report| report.log.digest = [7; 32], None));
+    world.net.dishonest.insert(NodeId(2), (|report| report.log.digest = [7; 32], None));
     world.run_ms(30_000);
     let told = told(&world);
     assert!(told.iter().all(|incident| incident.matter == IncidentKind::Diverged(NodeId(2))), "{told:#?}");

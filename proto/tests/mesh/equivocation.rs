@@ -24,8 +24,8 @@ fn an_equivocating_node_is_isolated_by_all_peers() {
             let (mut world, _) = settled(nodes);
             let leader = world.leader.unwrap();
             let bad = if leads { leader } else { others(&world, leader)[0] };
-            world.equivocating.insert(bad, [0; 32]);
-            world.deaf.insert(bad);
+            world.net.equivocating.insert(bad, [0; 32]);
+            world.net.deaf.insert(bad);
             let ms = until_refused(&mut world, bad, 4_000);
             assert!(ms < 3_000, "n = {nodes}: {ms} ms");
             world.run_ms(12_000);
@@ -33,7 +33,7 @@ fn an_equivocating_node_is_isolated_by_all_peers() {
             assert!(matches!(state.isolations[&bad].by, Authority::Peers(_)), "n = {nodes}");
             assert_eq!(state.isolations.len(), 1, "n = {nodes}");
             let witness = others(&world, bad)[0];
-            let [kept] = &world.nodes[&witness].stored_isolations[..] else { panic!("one conviction") };
+            let [kept] = &world.nodes[&witness].store.isolations[..] else { panic!("one conviction") };
             let [one, other] = &kept.evidence[..] else { panic!("two reports: {:?}", kept.evidence) };
             let [one, other] = [one, other].map(|signed| signed.verify(world.cluster).unwrap());
             assert!(one.from == bad && other.from == bad && one != other);
@@ -55,7 +55,7 @@ fn restarts_and_partitions_do_not_look_like_equivocation() {
         world.boot(node);
         world.run_ms(1_500);
     }
-    assert_eq!(world.forwarded, 0);
+    assert_eq!(world.net.forwarded, 0);
     assert!(world.nodes.keys().all(|node| refused_by(&world, *node).is_empty()));
 }
 
@@ -63,7 +63,7 @@ fn restarts_and_partitions_do_not_look_like_equivocation() {
 fn false_chain_heads_cause_bounded_forwarding_and_no_isolation() {
     let (mut world, _) = settled(5);
     let (liar, victim) = (NodeId(5), NodeId(2));
-    let (forwarded, begun) = (world.forwarded, world.now);
+    let (forwarded, begun) = (world.net.forwarded, world.now);
     for sequence in 1..=500 {
         let own = world.nodes[&liar].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").own;
         let head = own.reach.iter().find(|(node, _)| *node == victim).unwrap().1.head.unwrap();
@@ -81,7 +81,7 @@ fn false_chain_heads_cause_bounded_forwarding_and_no_isolation() {
         }
         world.run_ms(20);
     }
-    let shown = world.forwarded - forwarded;
+    let shown = world.net.forwarded - forwarded;
     let seconds = world.now.since(begun).as_ms() / 1_000;
     assert!(shown > 0 && shown as u64 <= 3 * 2 * (seconds + 1), "{shown} in {seconds} s");
     assert_eq!(refused_by(&world, victim), []);
@@ -122,7 +122,7 @@ fn a_broken_report_chain_proves_equivocation() {
     let good = Report { incarnation: 50, sequence: 2, previous: report::link(&signed), ..own.clone() };
     let (_, good) = sign(&good);
     let (_, broken) = sign(&Report { incarnation: 50, sequence: 3, previous: [3; 32], ..own });
-    world.mute.insert(bad);
+    world.net.mute.insert(bad);
     for (to, bytes) in [(1, &first), (3, &first), (1, &good), (3, &good)] {
         world.push(world.now, NodeId(to), Event::Report { from: bad, at: None, bytes: bytes.clone() });
     }
@@ -132,7 +132,7 @@ fn a_broken_report_chain_proves_equivocation() {
         world.push(world.now, NodeId(to), Event::Report { from: bad, at: None, bytes: broken.clone() });
     }
     until_refused(&mut world, bad, 2_000);
-    let [kept] = &world.nodes[&NodeId(1)].stored_isolations[..] else { panic!("one conviction") };
+    let [kept] = &world.nodes[&NodeId(1)].store.isolations[..] else { panic!("one conviction") };
     let places = kept.evidence.iter().map(|signed| signed.verify(world.cluster).unwrap().place());
     let mut places: Vec<Place> = places.collect();
     places.sort_unstable();
@@ -142,7 +142,7 @@ fn a_broken_report_chain_proves_equivocation() {
 #[test]
 fn a_holder_that_serves_and_reports_no_more_is_demoted_and_comes_back_when_it_reports() {
     let (mut world, holder) = settled(3);
-    world.mute.insert(holder);
+    world.net.mute.insert(holder);
     world.run_ms(4_000);
     assert_eq!(world.holders(), [holder], "four seconds without reports are tolerated");
     world.run_ms(5_000);
@@ -150,7 +150,7 @@ fn a_holder_that_serves_and_reports_no_more_is_demoted_and_comes_back_when_it_re
     assert!(demoted(&world, witness, holder));
     world.until_served(Some(holder), 2_000);
     assert_eq!(refused_by(&world, holder), [], "missing reports alone must not isolate a node");
-    world.mute.clear();
+    world.net.mute.clear();
     world.run_ms(620_000);
     assert!(!demoted(&world, witness, holder));
 }
@@ -158,9 +158,9 @@ fn a_holder_that_serves_and_reports_no_more_is_demoted_and_comes_back_when_it_re
 #[test]
 fn a_node_that_answers_a_challenge_is_not_demoted() {
     let (mut world, holder) = settled(3);
-    world.mute.insert(holder);
+    world.net.mute.insert(holder);
     world.run_ms(6_000);
-    world.mute.clear();
+    world.net.mute.clear();
     world.run_ms(10_000);
     assert_eq!(world.holders(), [holder]);
     assert!(others(&world, holder).iter().all(|witness| !demoted(&world, *witness, holder)));

@@ -25,7 +25,7 @@ const NOTICED_MS: u64 = 210_000;
 pub(crate) fn known(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = settled(nodes);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
-    world.host_keys = all.iter().map(|node| (*node, OLD)).collect();
+    world.outside.host_keys = all.iter().map(|node| (*node, OLD)).collect();
     // Two peers must confirm, and they check in turns.
     world.run_ms(200_000 * nodes);
     let state = state(&world);
@@ -52,19 +52,19 @@ fn a_new_mesh_records_all_host_keys_although_its_nodes_take_turns() {
     for nodes in [3, 4, 5] {
         let mut world = World::start(nodes);
         let all: Vec<NodeId> = world.nodes.keys().copied().collect();
-        world.host_keys = all.iter().map(|node| (*node, OLD)).collect();
+        world.outside.host_keys = all.iter().map(|node| (*node, OLD)).collect();
         world.run_ms(200_000 * (nodes - 2));
-        assert_eq!(state(&world).host_keys, world.host_keys, "{nodes} nodes");
+        assert_eq!(state(&world).host_keys, world.outside.host_keys, "{nodes} nodes");
     }
 }
 
 #[test]
 fn first_host_keys_are_recorded_and_checks_are_infrequent() {
     let (mut world, _) = known(3);
-    let before = world.looks;
+    let before = world.outside.looks;
     world.run_ms(600_000);
     let (hosts, pages) = (3 * 10 / 3, 2 * 60);
-    let looks = world.looks - before;
+    let looks = world.outside.looks - before;
     assert!(
         looks <= hosts + pages + 10 && looks >= (hosts + pages) * 8 / 10,
         "{looks} checks in ten minutes"
@@ -75,7 +75,7 @@ fn first_host_keys_are_recorded_and_checks_are_infrequent() {
 #[test]
 fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
     let (mut world, holder) = known(3);
-    world.host_keys.insert(holder, NEW);
+    world.outside.host_keys.insert(holder, NEW);
     world.run_ms(NOTICED_MS);
     assert!(demoted(&world, holder));
     assert_ne!(world.until_served(Some(holder), 3_000).0, holder);
@@ -98,7 +98,7 @@ fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
 fn a_changed_host_key_without_an_agent_demotes_until_an_operator_isolates() {
     for nodes in [3, 5] {
         let (mut world, holder) = known(nodes);
-        world.host_keys.insert(holder, NEW);
+        world.outside.host_keys.insert(holder, NEW);
         world.crash(holder);
         world.run_ms(NOTICED_MS);
         assert!(demoted(&world, holder) && refused_by(&world, holder).is_empty(), "n = {nodes}");
@@ -112,13 +112,13 @@ fn a_changed_host_key_without_an_agent_demotes_until_an_operator_isolates() {
 #[test]
 fn a_server_whose_keys_changed_before_it_boots_is_not_isolated() {
     let (mut world, holder) = known(3);
-    world.host_keys.insert(holder, NEW);
+    world.outside.host_keys.insert(holder, NEW);
     world.run_ms(100_000);
     // Nothing answers for three minutes; then its SSH does, and a while later its agent.
-    world.host_keys.remove(&holder);
+    world.outside.host_keys.remove(&holder);
     world.crash(holder);
     world.run_ms(180_000);
-    world.host_keys.insert(holder, NEW);
+    world.outside.host_keys.insert(holder, NEW);
     world.run_ms(45_000);
     world.boot(holder);
     world.run_ms(120_000);
@@ -131,7 +131,7 @@ fn a_server_that_is_down_or_does_not_answer_is_not_isolated() {
     let (mut world, holder) = known(3);
     world.crash(holder);
     world.run_ms(60_000);
-    world.host_keys.remove(&holder);
+    world.outside.host_keys.remove(&holder);
     world.run_ms(600_000);
     assert_eq!(refused_by(&world, holder), []);
     assert!(!demoted(&world, holder));
@@ -141,11 +141,11 @@ fn a_server_that_is_down_or_does_not_answer_is_not_isolated() {
 fn a_briefly_wrong_key_or_page_does_not_demote() {
     let (mut world, holder) = known(3);
     for _ in 0..20 {
-        world.host_keys.insert(holder, NEW);
-        world.fronts.insert((holder, 80), Front::Other("status 502".into()));
+        world.outside.host_keys.insert(holder, NEW);
+        world.outside.fronts.insert((holder, 80), Front::Other("status 502".into()));
         world.run_ms(3_000);
-        world.host_keys.insert(holder, OLD);
-        world.fronts.clear();
+        world.outside.host_keys.insert(holder, OLD);
+        world.outside.fronts.clear();
         world.run_ms(57_000);
         assert!(!demoted(&world, holder));
     }
@@ -155,7 +155,7 @@ fn a_briefly_wrong_key_or_page_does_not_demote() {
 #[test]
 fn a_holder_with_a_wrong_page_is_demoted_and_replaced() {
     let (mut world, holder) = known(3);
-    world.fronts.insert((holder, 80), Front::Other("status 404, expected 200 to 299".into()));
+    world.outside.fronts.insert((holder, 80), Front::Other("status 404, expected 200 to 299".into()));
     world.run_ms(20_000);
     assert!(demoted(&world, holder));
     let (next, _) = world.until_served(Some(holder), 2_000);
@@ -171,7 +171,7 @@ fn a_holder_with_a_wrong_page_is_demoted_and_replaced() {
 #[test]
 fn a_demoted_node_does_not_lead_but_still_votes() {
     let (mut world, holder) = known(3);
-    world.fronts.insert((holder, 80), Front::Other("status 404".into()));
+    world.outside.fronts.insert((holder, 80), Front::Other("status 404".into()));
     assert_eq!(world.leader, Some(holder));
     world.run_ms(20_000);
     assert!(demoted(&world, holder));
@@ -188,7 +188,7 @@ fn a_demoted_node_does_not_lead_but_still_votes() {
 fn a_page_that_was_never_correct_is_not_evidence() {
     let (mut world, holder) = settled(3);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
-        world.fronts.insert((node, 80), Front::Other("status 403".into()));
+        world.outside.fronts.insert((node, 80), Front::Other("status 403".into()));
     }
     // Restart the peers, which saw the correct page at the start of the test.
     for node in others(&world, holder) {
@@ -208,10 +208,10 @@ fn a_page_restricted_to_its_own_server_is_not_evidence() {
     for nodes in [2, 3, 5] {
         let (mut world, holder) = settled(nodes);
         world.run_ms(15_000);
-        world.closed_to_others = true;
+        world.outside.closed_to_others = true;
         for shown in [Front::Other("status 403".into()), Front::Closed, Front::Nothing] {
             for node in world.nodes.keys().copied().collect::<Vec<_>>() {
-                world.fronts.insert((node, 80), shown.clone());
+                world.outside.fronts.insert((node, 80), shown.clone());
             }
             world.run_ms(120_000);
             assert!(!demoted(&world, holder), "n = {nodes}, {shown:?}");
@@ -224,7 +224,7 @@ fn a_page_restricted_to_its_own_server_is_not_evidence() {
 fn a_page_that_is_wrong_everywhere_demotes_at_most_one_node() {
     let (mut world, first) = known(5);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
-        world.fronts.insert((node, 80), Front::Other("status 403".into()));
+        world.outside.fronts.insert((node, 80), Front::Other("status 403".into()));
     }
     world.run_ms(20_000);
     let (next, _) = world.until_served(Some(first), 2_000);
@@ -234,9 +234,9 @@ fn a_page_that_is_wrong_everywhere_demotes_at_most_one_node() {
     }
     assert!(!demoted(&world, next));
     // A correct answer enables the check again.
-    world.fronts.clear();
+    world.outside.fronts.clear();
     world.run_ms(15_000);
-    world.fronts.insert((next, 80), Front::Other("status 404".into()));
+    world.outside.fronts.insert((next, 80), Front::Other("status 404".into()));
     world.run_ms(20_000);
     assert!(demoted(&world, next));
 }
@@ -249,7 +249,7 @@ fn a_changed_health_check_resets_its_results() {
     let service = site.services.values_mut().next().unwrap();
     service.check = Check::http(80, "/only-from-here");
     world.order(Act::Apply { base: before.site_version, site: Box::new(site), text: String::new() });
-    world.fronts.insert((holder, 80), Front::Other("status 403".into()));
+    world.outside.fronts.insert((holder, 80), Front::Other("status 403".into()));
     world.run_ms(120_000);
     assert_eq!(world.holders(), [holder]);
     assert!(!demoted(&world, holder));
@@ -258,8 +258,8 @@ fn a_changed_health_check_resets_its_results() {
 #[test]
 fn two_kinds_of_failed_checks_only_demote() {
     let (mut world, holder) = known(3);
-    world.host_keys.insert(holder, NEW);
-    world.fronts.insert((holder, 80), Front::Other("status 404".into()));
+    world.outside.host_keys.insert(holder, NEW);
+    world.outside.fronts.insert((holder, 80), Front::Other("status 404".into()));
     world.run_ms(NOTICED_MS);
     assert!(demoted(&world, holder) && refused_by(&world, holder).is_empty());
     assert!(world.until_served(Some(holder), 2_000).0 != holder);
@@ -269,7 +269,7 @@ fn two_kinds_of_failed_checks_only_demote() {
 fn when_all_servers_change_their_keys_at_once_it_is_no_break_in() {
     let (mut world, holder) = known(3);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
-    world.host_keys = all.iter().map(|node| (*node, NEW)).collect();
+    world.outside.host_keys = all.iter().map(|node| (*node, NEW)).collect();
     world.run_ms(300_000);
     assert!(all.iter().filter(|node| demoted(&world, **node)).count() <= 1);
     assert!(all.iter().all(|node| refused_by(&world, *node).is_empty()));
@@ -296,7 +296,7 @@ fn a_bad_certificate_or_a_closed_port_only_demotes() {
         [(443, expired, "certificate"), (25, Front::Closed, "port"), (80, Front::Closed, "port")]
     {
         let (mut world, holder) = with_more_ports();
-        world.fronts.insert((holder, port), shown);
+        world.outside.fronts.insert((holder, port), shown);
         world.run_ms(25_000);
         assert!(!demoted(&world, holder), "{port}: that may be a restart");
         world.run_ms(30_000);
@@ -312,9 +312,9 @@ fn a_bad_certificate_or_a_closed_port_only_demotes() {
 #[test]
 fn failures_on_every_port_do_not_isolate() {
     let (mut world, holder) = with_more_ports();
-    world.fronts.insert((holder, 80), Front::Other("status 404".into()));
-    world.fronts.insert((holder, 443), Front::Other("its certificate: not valid for name".into()));
-    world.fronts.insert((holder, 25), Front::Closed);
+    world.outside.fronts.insert((holder, 80), Front::Other("status 404".into()));
+    world.outside.fronts.insert((holder, 443), Front::Other("its certificate: not valid for name".into()));
+    world.outside.fronts.insert((holder, 25), Front::Closed);
     world.run_ms(60_000);
     assert!(demoted(&world, holder));
     assert_eq!(refused_by(&world, holder), []);
@@ -324,8 +324,8 @@ fn failures_on_every_port_do_not_isolate() {
 fn a_port_that_never_answered_is_not_evidence() {
     let (mut world, holder) = settled(3);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
-        world.fronts.insert((node, 25), Front::Closed);
-        world.fronts.insert((node, 443), Front::Other("its certificate: UnknownIssuer".into()));
+        world.outside.fronts.insert((node, 25), Front::Closed);
+        world.outside.fronts.insert((node, 443), Front::Other("its certificate: UnknownIssuer".into()));
     }
     let before = state(&world);
     let mut site = before.site.clone();
@@ -340,7 +340,7 @@ fn a_port_that_never_answered_is_not_evidence() {
 #[test]
 fn a_closed_ssh_port_opens_an_incident_without_a_sanction() {
     let (mut world, holder) = known(3);
-    world.shut.insert(holder);
+    world.outside.shut.insert(holder);
     world.run_ms(NOTICED_MS);
     let incident = told(&world, &IncidentKind::LockedOut(holder)).expect("an incident");
     assert!(incident.lines[0].to_string().contains("locked you out"), "{incident:#?}");
@@ -350,11 +350,11 @@ fn a_closed_ssh_port_opens_an_incident_without_a_sanction() {
         state(&world).incidents.iter().filter(|one| one.matter == IncidentKind::LockedOut(holder)).count(),
         1
     );
-    world.shut.clear();
+    world.outside.shut.clear();
     world.run_ms(75_000);
     assert_eq!(told(&world, &IncidentKind::LockedOut(holder)), None);
     // A server that is down causes no lockout incident.
-    world.shut.insert(holder);
+    world.outside.shut.insert(holder);
     world.crash(holder);
     world.run_ms(120_000);
     assert_eq!(told(&world, &IncidentKind::LockedOut(holder)), None);
@@ -377,7 +377,7 @@ fn a_forgeable_flood_does_not_isolate_even_with_other_evidence() {
         !demoted(&world, holder) && refused_by(&world, holder).is_empty(),
         "the source address may be forged"
     );
-    world.host_keys.insert(holder, NEW);
+    world.outside.host_keys.insert(holder, NEW);
     world.run_ms(NOTICED_MS);
     assert!(demoted(&world, holder));
     assert_eq!(refused_by(&world, holder), [], "its owner may have changed that key");

@@ -116,7 +116,7 @@ fn a_restart_does_not_close_the_incident_of_an_unserved_endpoint() {
 
 /// Cuts only the link between these two nodes.
 fn part(world: &mut World, one: NodeId, other: NodeId) {
-    world.cut.extend([(one, other), (other, one)]);
+    world.net.cut.extend([(one, other), (other, one)]);
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn a_node_that_reaches_its_peers_late_asks_them_at_once() {
     world.isolate(back, false);
     world.push(world.now, back, Event::Reached);
     world.run_ms(10);
-    assert!(world.nodes[&back].joined, "it must not wait for the retry timer");
+    assert!(world.nodes[&back].decided.joined, "it must not wait for the retry timer");
 }
 
 #[test]

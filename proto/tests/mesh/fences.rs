@@ -52,7 +52,7 @@ fn an_isolated_node_is_fenced_once_and_the_incident_records_it() {
     allow_fencing(&mut world, 10_000_000);
     isolate(&mut world, BAD);
     world.run_ms(10_000);
-    let [(by, order)] = &world.fenced[..] else { panic!("{:?}", world.fenced) };
+    let [(by, order)] = &world.outside.fenced[..] else { panic!("{:?}", world.outside.fenced) };
     assert_ne!(*by, BAD);
     let epoch = order.epoch.to_string();
     assert_eq!(order.command, ["/usr/local/bin/fence", "isolate", "n3", "198.51.100.3", &epoch]);
@@ -61,7 +61,7 @@ fn an_isolated_node_is_fenced_once_and_the_incident_records_it() {
     let told = state(&world).incidents.open(&IncidentKind::Isolated(BAD)).cloned().unwrap();
     assert!(told.lines.iter().any(|line| line.to_string().contains("n3 is fenced")), "{told:#?}");
     world.run_ms(600_000);
-    assert_eq!(world.fenced.len(), 1);
+    assert_eq!(world.outside.fenced.len(), 1);
 }
 
 #[test]
@@ -69,14 +69,14 @@ fn no_node_is_fenced_if_the_policy_is_missing_expired_or_used_up() {
     let (mut world, _) = settled(3);
     isolate(&mut world, BAD);
     world.run_ms(20_000);
-    assert_eq!(world.fenced, []);
+    assert_eq!(world.outside.fenced, []);
 
     let (mut world, _) = settled(3);
     allow_fencing(&mut world, 5_000);
     world.run_ms(6_000);
     isolate(&mut world, BAD);
     world.run_ms(20_000);
-    assert_eq!(world.fenced, []);
+    assert_eq!(world.outside.fenced, []);
 
     let (mut world, _) = settled(7);
     allow_fencing(&mut world, 10_000_000);
@@ -84,36 +84,41 @@ fn no_node_is_fenced_if_the_policy_is_missing_expired_or_used_up() {
     world.run_ms(20_000);
     isolate(&mut world, NodeId(4));
     world.run_ms(60_000);
-    assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD]);
+    assert_eq!(world.outside.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD]);
     // The operator renews the policy.
     allow_fencing(&mut world, 20_000_000);
     world.run_ms(20_000);
-    assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD, NodeId(4)]);
+    assert_eq!(
+        world.outside.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(),
+        [BAD, NodeId(4)]
+    );
 }
 
 #[test]
 fn a_failed_or_hung_attempt_is_retried_by_the_next_node_up_to_a_limit() {
     let (mut world, _) = settled(5);
     allow_fencing(&mut world, 100_000_000);
-    world.fence_fails = world.nodes.keys().copied().collect();
+    world.outside.fence_fails = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(60_000);
-    let attempts = u32::try_from(world.fenced.len()).unwrap();
-    assert_eq!(attempts, ATTEMPTS_MAX, "{:?}", world.fenced);
-    assert!(world.fenced.windows(2).all(|two| two[0].0 != two[1].0 && two[0].1.epoch < two[1].1.epoch));
+    let attempts = u32::try_from(world.outside.fenced.len()).unwrap();
+    assert_eq!(attempts, ATTEMPTS_MAX, "{:?}", world.outside.fenced);
+    assert!(
+        world.outside.fenced.windows(2).all(|two| two[0].0 != two[1].0 && two[0].1.epoch < two[1].1.epoch)
+    );
 
     let (mut world, _) = settled(5);
     allow_fencing(&mut world, 100_000_000);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
-    world.fence_hangs = all.iter().copied().collect();
+    world.outside.fence_hangs = all.iter().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(60_000);
-    assert_eq!(world.fenced.len(), 1, "an attempt may take 90 s");
-    let first = world.fenced[0].0;
-    world.fence_hangs.remove(&all.into_iter().find(|node| *node != first && *node != BAD).unwrap());
-    world.fence_hangs = [first].into();
+    assert_eq!(world.outside.fenced.len(), 1, "an attempt may take 90 s");
+    let first = world.outside.fenced[0].0;
+    world.outside.fence_hangs.remove(&all.into_iter().find(|node| *node != first && *node != BAD).unwrap());
+    world.outside.fence_hangs = [first].into();
     world.run_ms(60_000);
-    assert_eq!(world.fenced.len(), 2);
+    assert_eq!(world.outside.fenced.len(), 2);
     assert_eq!(
         state(&world).fences[&BAD].outcome.as_ref().map(|outcome| outcome.failed.is_some()),
         Some(false)
@@ -124,17 +129,17 @@ fn a_failed_or_hung_attempt_is_retried_by_the_next_node_up_to_a_limit() {
 fn a_node_that_restarts_in_the_middle_runs_it_again_under_the_same_epoch() {
     let (mut world, _) = settled(3);
     allow_fencing(&mut world, 10_000_000);
-    world.fence_hangs = world.nodes.keys().copied().collect();
+    world.outside.fence_hangs = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(5_000);
-    let (by, epoch) = (world.fenced[0].0, world.fenced[0].1.epoch);
+    let (by, epoch) = (world.outside.fenced[0].0, world.outside.fenced[0].1.epoch);
     world.crash(by);
     world.run_ms(500);
-    world.fence_hangs.clear();
+    world.outside.fence_hangs.clear();
     world.boot(by);
     world.run_ms(10_000);
-    assert_eq!(world.fenced.len(), 2);
-    assert_eq!((world.fenced[1].0, world.fenced[1].1.epoch), (by, epoch));
+    assert_eq!(world.outside.fenced.len(), 2);
+    assert_eq!((world.outside.fenced[1].0, world.outside.fenced[1].1.epoch), (by, epoch));
     assert!(state(&world).fences[&BAD].outcome.is_some());
 }
 
@@ -161,7 +166,7 @@ fn neither_a_leader_nor_a_minority_can_fence_a_node() {
         |world: &World| (1..=5).map(|by| said(world, by, |r| r.isolated = vec![BAD])).collect::<Vec<_>>();
     let refused = |world: &World, command: &Command| matches!(outcome(world, command).0, Outcome::Refused(_));
     assert!(refused(&world, &fence(BAD, all(&world))), "the node is not isolated");
-    world.fence_hangs = world.nodes.keys().copied().collect();
+    world.outside.fence_hangs = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     let two =
         || vec![said(&world, 1, |r| r.isolated = vec![BAD]), said(&world, 2, |r| r.isolated = vec![BAD])];
@@ -201,11 +206,11 @@ fn power_off_by_n2(world: &mut World, change: impl FnOnce(&mut Site)) {
 #[test]
 fn only_the_server_with_the_token_asks_the_provider() {
     let (mut world, _) = settled(3);
-    world.fence_fails.insert(NodeId(2));
+    world.outside.fence_fails.insert(NodeId(2));
     power_off_by_n2(&mut world, |_| ());
     world.run_ms(30_000);
-    assert_eq!(world.fenced.len(), 5);
-    for (by, order) in &world.fenced {
+    assert_eq!(world.outside.fenced.len(), 5);
+    for (by, order) in &world.outside.fenced {
         assert_eq!((*by, order.steps.len(), order.command.len()), (NodeId(2), 1, 0));
         assert_eq!(order.addresses, [home(BAD)].into());
     }
@@ -216,5 +221,5 @@ fn a_server_that_connects_from_the_floating_ip_cannot_have_its_successor_fenced(
     let (mut world, _) = settled(3);
     power_off_by_n2(&mut world, |site| site.endpoints.get_mut(&www()).unwrap().address = home(BAD));
     world.run_ms(2_000);
-    assert_eq!(world.fenced[0].1.addresses, [].into());
+    assert_eq!(world.outside.fenced[0].1.addresses, [].into());
 }

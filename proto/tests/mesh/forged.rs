@@ -13,8 +13,8 @@ use crate::world::{World, key};
 
 /// Shows all peers a wrong host key and a wrong page for `victim`.
 fn frame(world: &mut World, victim: NodeId) {
-    world.host_keys.insert(victim, NEW);
-    world.fronts.insert((victim, 80), Front::Other("status 404".into()));
+    world.outside.host_keys.insert(victim, NEW);
+    world.outside.fronts.insert((victim, 80), Front::Other("status 404".into()));
 }
 
 /// Runs for `ms` and returns how long the endpoint was not served.
@@ -47,7 +47,7 @@ fn impersonating_a_server_and_dropping_its_reports_does_not_isolate_it() {
     for nodes in [3, 5] {
         let (mut world, victim) = known(nodes);
         frame(&mut world, victim);
-        world.mute.insert(victim);
+        world.net.mute.insert(victim);
         world.run_ms(200_000);
         assert_eq!(refused_by(&world, victim), [], "n = {nodes}");
         assert!(demoted(&world, victim), "n = {nodes}: peers cannot verify what it serves");
@@ -74,7 +74,7 @@ fn impersonation_with_false_accusations_does_not_take_the_site_down() {
     let (mut world, _) = known(3);
     let liar = NodeId(3);
     // The liar grants no lease and follows no leader.
-    world.deaf.insert(liar);
+    world.net.deaf.insert(liar);
     let honest = [NodeId(1), NodeId(2)];
     world.until_served(Some(liar), 5_000);
     for victim in honest {

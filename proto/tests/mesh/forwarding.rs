@@ -42,11 +42,11 @@ fn connect(world: &mut World, node: NodeId, to: &[NodeId]) {
 }
 
 fn route(world: &World, node: NodeId) -> &Route {
-    &world.nodes[&node].forwarding.table.routes[&80]
+    &world.nodes[&node].decided.forwarding.table.routes[&80]
 }
 
 fn share(world: &World, node: NodeId) -> (Admission, u8) {
-    (route(world, node).admission, world.nodes[&node].forwarding.diverted_percent[&80])
+    (route(world, node).admission, world.nodes[&node].decided.forwarding.diverted_percent[&80])
 }
 
 #[test]
@@ -69,10 +69,10 @@ fn a_name_lists_only_servers_that_can_forward_to_the_holder() {
     ];
     for fault in faults {
         let (mut world, [holder, one, other]) = forwarding(Serve::One);
-        assert_eq!(world.nodes[&holder].forwarding.listed, Some([home(one), home(other)].into()));
+        assert_eq!(world.nodes[&holder].decided.forwarding.listed, Some([home(one), home(other)].into()));
         fault(&mut world, other);
         world.run_ms(2_500);
-        assert_eq!(world.nodes[&holder].forwarding.listed, Some([home(one)].into()));
+        assert_eq!(world.nodes[&holder].decided.forwarding.listed, Some([home(one)].into()));
     }
 }
 
@@ -87,10 +87,10 @@ fn a_restarted_holder_takes_no_server_out_of_the_name() {
     let complete = Some(others(&world, holder).into_iter().map(home).collect());
     for _ in 0..80 {
         world.run_ms(100);
-        let listed = &world.nodes[&holder].forwarding.listed;
+        let listed = &world.nodes[&holder].decided.forwarding.listed;
         assert!(listed.is_none() || *listed == complete, "{listed:?}");
     }
-    assert_eq!(world.nodes[&holder].forwarding.listed, complete);
+    assert_eq!(world.nodes[&holder].decided.forwarding.listed, complete);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn an_isolated_server_leaves_every_table() {
     world.order(Act::Isolate { node, reason: "test".into() });
     world.run_ms(1_000);
     for peer in [holder, one] {
-        let forwarding = &world.nodes[&peer].forwarding;
+        let forwarding = &world.nodes[&peer].decided.forwarding;
         assert!(!forwarding.table.peers.contains_key(&node));
         assert!(!forwarding.listed.as_ref().unwrap().contains(&home(node)));
         assert!(!route(&world, peer).weights.contains_key(&node));

@@ -72,7 +72,7 @@ struct Liar {
 
 impl Liar {
     fn listen(&mut self, world: &World) {
-        for event in world.events.values() {
+        for (_, event) in world.queue.values() {
             let heard = if let Event::Datagram { bytes, .. } = event {
                 (false, bytes.clone())
             } else if let Event::Report { bytes, .. } = event {
@@ -172,7 +172,7 @@ fn mutated_messages_from_one_node_do_not_harm_the_others() {
         let cut_off: Vec<NodeId> = after.isolations.keys().copied().collect();
         assert!(cut_off.iter().all(|node| *node == LIAR), "seed {seed}: {cut_off:?}");
         for honest in [NodeId(1), NodeId(2)] {
-            let refused = &world.nodes[&honest].refused;
+            let refused = &world.nodes[&honest].decided.refused;
             assert!(refused.iter().all(|node| *node == LIAR), "seed {seed}: {honest} refuses {refused:?}");
         }
         world.isolate(LIAR, true);

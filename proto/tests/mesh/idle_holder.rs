@@ -45,8 +45,8 @@ fn an_idle_holder_loses_its_lease_within_forty_seconds() {
     let lies: [Falsify; 3] = [denies, is_ill, ails];
     for (nodes, falsify) in [3, 4, 5].into_iter().flat_map(|nodes| lies.map(|falsify| (nodes, falsify))) {
         let (mut world, bad) = settled(nodes);
-        world.ignores_accusations.insert(bad);
-        world.dishonest.insert(bad, (falsify, None));
+        world.net.ignores_accusations.insert(bad);
+        world.net.dishonest.insert(bad, (falsify, None));
         world.run_ms(29_000);
         assert_eq!((world.holders(), accusers(&world)), (vec![bad], vec![]), "n = {nodes}");
         let (next, _) = world.until_served(Some(bad), 11_000);
@@ -65,10 +65,10 @@ fn an_idle_holder_loses_its_lease_within_forty_seconds() {
 fn an_idle_holder_that_asks_only_a_bare_quorum_still_loses_its_lease() {
     for nodes in [3, 4, 5] {
         let (mut world, bad) = settled(nodes);
-        world.ignores_accusations.insert(bad);
-        world.dishonest.insert(bad, (denies, None));
+        world.net.ignores_accusations.insert(bad);
+        world.net.dishonest.insert(bad, (denies, None));
         let asked = others(&world, bad).into_iter().take(nodes as usize / 2).collect();
-        world.asks_only.insert(bad, asked);
+        world.net.asks_only.insert(bad, asked);
         let (next, _) = world.until_served(Some(bad), 41_000);
         world.run_ms(60_000);
         assert_eq!((world.holders(), refused_by(&world, bad)), (vec![next], vec![]), "n = {nodes}");
@@ -78,13 +78,13 @@ fn an_idle_holder_that_asks_only_a_bare_quorum_still_loses_its_lease() {
 #[test]
 fn a_pause_in_reports_does_not_reset_the_idle_timer() {
     let (mut world, bad) = settled(3);
-    world.ignores_accusations.insert(bad);
-    world.dishonest.insert(bad, (denies, None));
+    world.net.ignores_accusations.insert(bad);
+    world.net.dishonest.insert(bad, (denies, None));
     for _ in 0..5 {
         world.run_ms(8_000);
-        world.mute.insert(bad);
+        world.net.mute.insert(bad);
         world.run_ms(2_000);
-        world.mute.remove(&bad);
+        world.net.mute.remove(&bad);
     }
     assert_ne!(world.holders(), [bad]);
 }
@@ -110,7 +110,7 @@ fn a_holder_that_answers_no_visitor_loses_the_endpoint() {
     for nodes in [3, 5] {
         let (mut world, bad) = settled(nodes);
         world.run_ms(15_000);
-        world.fronts.insert((bad, 80), Front::Nothing);
+        world.outside.fronts.insert((bad, 80), Front::Nothing);
         let (next, _) = world.until_served(Some(bad), 60_000);
         world.run_ms(60_000);
         assert_eq!((world.holders(), refused_by(&world, bad)), (vec![next], vec![]), "n = {nodes}");
@@ -123,7 +123,7 @@ fn an_address_that_is_unreachable_on_every_holder_moves_once() {
     let (mut world, first) = settled(3);
     world.run_ms(15_000);
     for node in others(&world, NodeId(0)) {
-        world.fronts.insert((node, 80), Front::Nothing);
+        world.outside.fronts.insert((node, 80), Front::Nothing);
     }
     let (next, _) = world.until_served(Some(first), 60_000);
     for _ in 0..30 {

@@ -35,7 +35,10 @@ pub(crate) fn others(world: &World, than: NodeId) -> Vec<NodeId> {
 
 #[track_caller]
 pub(crate) fn refused_by(world: &World, node: NodeId) -> Vec<NodeId> {
-    others(world, node).into_iter().filter(|other| world.nodes[other].refused.contains(&node)).collect()
+    others(world, node)
+        .into_iter()
+        .filter(|other| world.nodes[other].decided.refused.contains(&node))
+        .collect()
 }
 
 /// Runs until all others refuse `node`, and returns the elapsed milliseconds.
@@ -62,7 +65,7 @@ fn a_node_that_reports_its_own_flood_is_isolated_in_any_role() {
                 _ => *others(&world, holder).iter().find(|node| **node != leader).unwrap(),
             };
             // Like a compromised node, it ignores accusations.
-            world.deaf.insert(bad);
+            world.net.deaf.insert(bad);
             flood(&mut world, bad, &flooding());
             let ms = until_refused(&mut world, bad, 2_000);
             assert!(ms >= 1_000, "n = {nodes}: isolated after a self-report of only {ms} ms");
@@ -90,7 +93,7 @@ fn a_cooperative_node_stops_serving_and_isolates_itself() {
     flood(&mut world, holder, &flooding());
     until_refused(&mut world, holder, 2_000);
     world.run_ms(50);
-    assert!(world.nodes[&holder].quarantined);
+    assert!(world.nodes[&holder].decided.quarantined);
     assert!(!world.nodes[&holder].mesh.as_ref().unwrap().has_stopped(), "its agent must go on");
     let status = world.nodes[&holder].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
     assert!(status.waiting.unwrap().contains("isolated by its peers"));
@@ -107,7 +110,7 @@ fn floods_forged_from_honest_nodes_do_not_prevent_an_isolation() {
         flood(&mut world, node, &TrafficSeen { inbound, ..TrafficSeen::default() });
     }
     world.run_ms(1_000);
-    world.deaf.insert(bad);
+    world.net.deaf.insert(bad);
     flood(&mut world, bad, &flooding());
     until_refused(&mut world, bad, 3_000);
     assert_eq!((refused_by(&world, one), refused_by(&world, other)), (vec![], vec![]));
@@ -130,7 +133,7 @@ fn a_brief_flood_isolates_no_node() {
 #[test]
 fn a_self_report_from_another_address_does_not_isolate() {
     let (mut world, holder) = settled(3);
-    world.elsewhere.insert(holder, "203.0.113.9".parse().unwrap());
+    world.net.elsewhere.insert(holder, "203.0.113.9".parse().unwrap());
     flood(&mut world, holder, &flooding());
     world.run_ms(10_000);
     assert_eq!(refused_by(&world, holder), []);
@@ -145,7 +148,7 @@ fn a_self_report_from_another_address_does_not_isolate() {
 fn an_isolation_reaches_absent_nodes_and_survives_restarts() {
     let (mut world, _) = settled(5);
     let (bad, away) = (NodeId(2), NodeId(5));
-    world.deaf.insert(bad);
+    world.net.deaf.insert(bad);
     world.isolate(away, true);
     world.run_ms(2_000);
     flood(&mut world, bad, &flooding());
@@ -154,17 +157,17 @@ fn an_isolation_reaches_absent_nodes_and_survives_restarts() {
     world.isolate(away, false);
     until_refused(&mut world, bad, 2_000);
     let back = NodeId(3);
-    let [kept] = &world.nodes[&back].stored_isolations[..] else { panic!("one conviction") };
+    let [kept] = &world.nodes[&back].store.isolations[..] else { panic!("one conviction") };
     let [confession] = &kept.evidence[..] else { panic!("expected one self-report as evidence") };
     assert!(confession.verify(world.cluster).is_ok_and(|report| report.from == bad));
     world.crash(back);
     world.run_ms(500);
     // It has lost its log, so the stored certificate is all that it has.
     world.node(back).applied = 0;
-    world.cut.extend(others(&world, back).into_iter().flat_map(|other| [(other, back), (back, other)]));
+    world.net.cut.extend(others(&world, back).into_iter().flat_map(|other| [(other, back), (back, other)]));
     world.boot(back);
     world.run_ms(10);
-    assert!(world.nodes[&back].refused.contains(&bad));
+    assert!(world.nodes[&back].decided.refused.contains(&bad));
 }
 
 #[test]
@@ -172,12 +175,12 @@ fn a_node_that_lost_its_certificate_gets_it_from_peers() {
     let (mut world, _) = settled(3);
     let bad = world.leader.unwrap();
     let [_, forgets] = others(&world, bad)[..] else { panic!("three nodes") };
-    world.deaf.insert(bad);
+    world.net.deaf.insert(bad);
     flood(&mut world, bad, &flooding());
     until_refused(&mut world, bad, 2_000);
     // The isolation is not in the log yet, a power loss destroys the stored certificate, and the flood ends.
     world.crash(forgets);
-    world.node(forgets).stored_isolations.clear();
+    world.node(forgets).store.isolations.clear();
     flood(&mut world, bad, &TrafficSeen::default());
     world.run_ms(5_000);
     world.boot(forgets);
@@ -190,16 +193,16 @@ fn an_isolated_node_forwards_its_certificate_to_its_accusers() {
     let bad = NodeId(2);
     // Only the accused hears both of the others.
     let [one, other] = others(&world, bad)[..] else { panic!("three nodes") };
-    world.cut.extend([(one, other), (other, one)]);
+    world.net.cut.extend([(one, other), (other, one)]);
     flood(&mut world, bad, &flooding());
     until_refused(&mut world, bad, 3_000);
-    assert!(world.nodes[&bad].quarantined);
+    assert!(world.nodes[&bad].decided.quarantined);
 }
 
 #[test]
 fn after_an_isolated_node_is_removed_another_can_be_isolated() {
     let (mut world, _) = settled(3);
-    world.deaf.insert(NodeId(3));
+    world.net.deaf.insert(NodeId(3));
     flood(&mut world, NodeId(3), &flooding());
     until_refused(&mut world, NodeId(3), 2_000);
     world.run_ms(15_000);
@@ -209,7 +212,7 @@ fn after_an_isolated_node_is_removed_another_can_be_isolated() {
     world.crash(NodeId(3));
     world.run_ms(1_000);
     assert!(world.state_at(world.log.len()).isolations.is_empty());
-    let reports = |world: &World| world.reports;
+    let reports = |world: &World| world.net.reports;
     let before = reports(&world);
     world.run_ms(10_000);
     assert!(reports(&world) - before <= 2 * 25, "{} reports in ten seconds", reports(&world) - before);
@@ -218,10 +221,10 @@ fn after_an_isolated_node_is_removed_another_can_be_isolated() {
     world.order(Act::Admit(Box::new(newcomer)));
     world.join(NodeId(4), Some(Seed::of(&world.state_at(world.log.len()), 1)));
     world.run_ms(60_000);
-    world.deaf.insert(NodeId(4));
+    world.net.deaf.insert(NodeId(4));
     flood(&mut world, NodeId(4), &flooding());
     world.run_ms(3_000);
-    let refusing = [NodeId(1), NodeId(2)].map(|node| world.nodes[&node].refused.contains(&NodeId(4)));
+    let refusing = [NodeId(1), NodeId(2)].map(|node| world.nodes[&node].decided.refused.contains(&NodeId(4)));
     assert_eq!(refusing, [true, true]);
 }
 
@@ -234,7 +237,7 @@ fn self_reports_of_dead_nodes_expire() {
         world.crash(NodeId(dead));
     }
     world.run_ms(20_000);
-    world.deaf.insert(NodeId(3));
+    world.net.deaf.insert(NodeId(3));
     flood(&mut world, NodeId(3), &flooding());
     world.run_ms(3_000);
     // Two accusers of five cannot isolate a node, but they do open a case.
@@ -254,7 +257,7 @@ fn no_node_is_isolated_if_the_policy_forbids_it() {
 fn an_operator_can_isolate_a_node_but_not_a_majority() {
     let (mut world, _) = settled(3);
     let isolate = |node| Act::Isolate { node: NodeId(node), reason: "it mines coins".into() };
-    world.deaf.insert(NodeId(3));
+    world.net.deaf.insert(NodeId(3));
     world.order(isolate(3));
     until_refused(&mut world, NodeId(3), 1_000);
     world.order(isolate(2));

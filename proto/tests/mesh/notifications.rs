@@ -16,7 +16,7 @@ fn with_recipient() -> (World, NodeId) {
     world.tell_raft();
     name_recipient(&mut world, "me");
     world.run_ms(1_000);
-    world.notices.clear();
+    world.outside.notices.clear();
     (world, holder)
 }
 
@@ -30,6 +30,7 @@ pub(crate) fn name_recipient(world: &mut World, name: &str) {
 
 pub(crate) fn titles(world: &World) -> Vec<&str> {
     world
+        .outside
         .notices
         .iter()
         .filter(|(.., arrived, _)| *arrived)
@@ -90,12 +91,12 @@ fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
             .filter(|title| titles(&world).iter().filter(|t| t == title).count() > 1)
             .count();
         assert!(twice <= 2, "{killed_after} ms: {:?}", titles(&world));
-        let told = world.notices.len();
+        let told = world.outside.notices.len();
         world.leader = Some(holder);
         world.tell_raft();
         world.run_ms(MINUTES_10);
         assert_eq!(
-            world.notices.len(),
+            world.outside.notices.len(),
             told,
             "{killed_after} ms: a third leader must send nothing: {:?}",
             titles(&world)
@@ -106,13 +107,13 @@ fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
 #[test]
 fn a_failed_delivery_is_retried_with_backoff() {
     let (mut world, _) = with_recipient();
-    world.notices_fail = true;
+    world.outside.notices_fail = true;
     world.order(Act::TryNotices);
     world.run_ms(3 * MINUTES_10);
-    let tries = world.notices.len();
+    let tries = world.outside.notices.len();
     // After 0, 10, 30, 70, 150, 310, 630 and 1 270 s.
-    assert_eq!(tries, 8, "{:?}", world.notices.iter().map(|(at, ..)| at).collect::<Vec<_>>());
-    world.notices_fail = false;
+    assert_eq!(tries, 8, "{:?}", world.outside.notices.iter().map(|(at, ..)| at).collect::<Vec<_>>());
+    world.outside.notices_fail = false;
     world.run_ms(2 * MINUTES_10);
     assert_eq!(titles(&world), ["a test notification"]);
 }
@@ -127,7 +128,7 @@ fn repeated_incidents_are_batched() {
         world.service(idle, true);
         world.run_ms(15_000);
     }
-    let (told, arrived) = (titles(&world), world.notices.len());
+    let (told, arrived) = (titles(&world), world.outside.notices.len());
     assert!(arrived <= 10, "{arrived} notifications in half an hour: {told:?}");
     world.run_ms(MINUTES_10);
     assert!(titles(&world).last().unwrap().contains("the last of"), "{:?}", titles(&world));
@@ -139,7 +140,7 @@ fn a_new_recipient_is_not_notified_of_closed_incidents() {
     let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.order(Act::Move { endpoint: crate::world::www(), to });
     world.run_ms(30_000);
-    world.notices.clear();
+    world.outside.notices.clear();
     name_recipient(&mut world, "you");
     world.run_ms(MINUTES_10);
     // A site change is not an incident.

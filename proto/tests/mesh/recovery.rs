@@ -126,7 +126,7 @@ fn an_unused_order_is_void_once_the_recovery_node_advances_with_its_peers() {
     let state = world.state_at(world.log.len());
     let order = Recovery { heir, last: (1, state.applied), digest: state.digest, ..recovery(&state) };
     let remembered = |world: &World| {
-        let memory = world.nodes[&NodeId(2)].memories.of(heir).unwrap();
+        let memory = world.nodes[&NodeId(2)].store.memories.of(heir).unwrap();
         (memory.shared, order.is_void(&memory))
     };
     world.run_ms(2_000);
@@ -154,7 +154,7 @@ fn a_recovery_node_cannot_keep_an_order_valid_by_lagging_one_entry() {
         world.push(world.now, heir, Event::State(one_less.into()));
         world.run_ms(700);
     }
-    let memory = world.nodes[&NodeId(2)].memories.of(heir).unwrap();
+    let memory = world.nodes[&NodeId(2)].store.memories.of(heir).unwrap();
     assert!(order.is_void(&memory), "{memory:?}, where the order would be entry {}", order.index());
 }
 
@@ -234,11 +234,14 @@ fn a_restarted_node_waits_briefly_for_silent_peers() {
     };
     restart(&mut world, &[2]);
     world.run_ms(10);
-    assert!(world.nodes[&NodeId(2)].joined, "all peers have answered");
+    assert!(world.nodes[&NodeId(2)].decided.joined, "all peers have answered");
     world.isolate(NodeId(1), true);
     restart(&mut world, &[2, 3]);
     world.run_ms(900);
-    assert!(!world.nodes[&NodeId(2)].joined && !world.nodes[&NodeId(3)].joined);
+    assert!(!world.nodes[&NodeId(2)].decided.joined && !world.nodes[&NodeId(3)].decided.joined);
     world.run_ms(200);
-    assert!(world.nodes[&NodeId(2)].joined && world.nodes[&NodeId(3)].joined, "a majority is enough");
+    assert!(
+        world.nodes[&NodeId(2)].decided.joined && world.nodes[&NodeId(3)].decided.joined,
+        "a majority is enough"
+    );
 }

@@ -247,7 +247,7 @@ fn a_node_with_a_seed_joins_a_mesh_without_founding_members() {
     for (seed, joins) in [(None, false), (Some(Seed::of(&state, 1)), true)] {
         world.join(NodeId(4), seed);
         world.run_ms(300);
-        assert_eq!(world.nodes[&NodeId(4)].joined, joins, "it can only ask peers that it knows");
+        assert_eq!(world.nodes[&NodeId(4)].decided.joined, joins, "it can only ask peers that it knows");
     }
     until_voters(&mut world, &[2, 3, 4], PROMOTED_WITHIN_MS);
 }

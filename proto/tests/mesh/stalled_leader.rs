@@ -51,7 +51,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
         let leader = world.leader.unwrap();
         let bad = others(&world, leader)[1];
         world.censors.insert(leader);
-        world.equivocating.insert(bad, [0; 32]);
+        world.net.equivocating.insert(bad, [0; 32]);
         until_refused(&mut world, bad, 4_000);
         let ms = until_led(&mut world, leader, 8_000).expect("another leader");
         assert!(ms > LEADER_STALLED_AFTER.as_ms() / 2, "n = {nodes}: {ms} ms");
@@ -83,7 +83,7 @@ fn a_stalled_leader_incident_closes_when_the_node_is_isolated_or_removed() {
             }
             world.order(Act::Remove(leader));
         } else {
-            world.equivocating.insert(leader, [0; 32]);
+            world.net.equivocating.insert(leader, [0; 32]);
             until_refused(&mut world, leader, 4_000);
         }
         world.run_ms(2_000);
@@ -141,7 +141,7 @@ fn repeated_rejections_always_leave_an_electable_node() {
             give_order(&mut world, &followers);
             let ms = until_led(&mut world, leader, 10_000);
             let rejected_leaders =
-                world.nodes.values().map(|node| node.rejected_leaders.clone()).collect::<Vec<_>>();
+                world.nodes.values().map(|node| node.decided.rejected_leaders.clone()).collect::<Vec<_>>();
             let ms = ms.unwrap_or_else(|| {
                 panic!("n = {nodes}, round {round}: {leader} of {:?}: {rejected_leaders:?}", world.leader)
             });
@@ -186,10 +186,10 @@ fn a_leader_whose_disk_is_full_steps_down_at_once() {
     let ms = until_led(&mut world, leader, 8_000).expect("another leader");
     assert!(ms < 3_000, "{ms} ms");
     // With free disk space it may lead again.
-    assert!(world.nodes[&leader].rejected_leaders.contains(&leader));
+    assert!(world.nodes[&leader].decided.rejected_leaders.contains(&leader));
     world.push(world.now, leader, full(false));
     world.run_ms(10);
-    assert!(!world.nodes[&leader].rejected_leaders.contains(&leader));
+    assert!(!world.nodes[&leader].decided.rejected_leaders.contains(&leader));
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn a_lagging_node_does_not_reject_the_leader() {
 /// holders at the end.
 fn replan(world: &mut World, every_ms: u64, within_ms: u64) -> Vec<NodeId> {
     let leader = world.leader.unwrap();
-    world.asks_only.insert(leader, BTreeSet::new());
+    world.net.asks_only.insert(leader, BTreeSet::new());
     let end = world.now.after(Span::from_ms(within_ms));
     while world.now < end {
         if world.leader == Some(leader) {
@@ -283,7 +283,7 @@ fn a_voter_that_forgets_every_plan_neither_deposes_the_leader_nor_blocks_a_takeo
             lease.highest = Epoch::last_of(u64::MAX);
         }
     };
-    world.dishonest.insert(NodeId(5), (forgets, None));
+    world.net.dishonest.insert(NodeId(5), (forgets, None));
     let before = world.log.len();
     world.run_ms(3_000);
     assert!(world.log.len() - before < 10, "{} entries", world.log.len() - before);

@@ -61,12 +61,12 @@ fn when_no_application_is_left_the_holder_shows_the_page_and_gives_it_to_the_fir
     }
     world.run_ms(2_000);
     let last = world.holders()[0];
-    assert!(world.nodes[&last].holding_page, "holder {holder}, now {last}");
+    assert!(world.nodes[&last].decided.holding_page, "holder {holder}, now {last}");
     let other = (1..=3).map(NodeId).find(|id| *id != last).unwrap();
     world.service(other, true);
     world.run_ms(500);
     assert_eq!(world.holders(), [other]);
-    assert!(!world.nodes[&other].holding_page && !world.nodes[&last].holding_page);
+    assert!(!world.nodes[&other].decided.holding_page && !world.nodes[&last].decided.holding_page);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_takeover_is_recorded_in_incidents() {
 /// A restored server waits 10 s and then restarts to rejoin. The test world panics in place of that restart.
 fn rejoins(world: &mut World, node: NodeId) {
     world.run_ms(9_000);
-    assert!(!world.node(node).joined, "{node} joined with an old image");
+    assert!(!world.node(node).decided.joined, "{node} joined with an old image");
     let restarts = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run_ms(5_000)));
     let said = restarts.expect_err("the rollback must be detected");
     let said = said.downcast_ref::<String>().expect("the world panics with a String");
@@ -181,7 +181,7 @@ fn a_restored_image_is_found_out_at_start() {
     let other = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.crash(other);
     let node = world.node(other);
-    (node.incarnation, node.applied) = (0, 0);
+    (node.store.incarnation, node.applied) = (0, 0);
     world.boot(other);
     rejoins(&mut world, other);
 }
@@ -283,7 +283,7 @@ fn a_false_takeover_claim_does_not_block_plan_renewal() {
             lease.promised = Some((report.from, Epoch { rank: 1, ..lease.highest }));
         }
     };
-    world.dishonest.insert(NodeId(5), (claims, None));
+    world.net.dishonest.insert(NodeId(5), (claims, None));
     world.run_ms(1_000);
     world.order(Act::Drain { node: NodeId(4), drained: true });
     world.run_ms(2_000);

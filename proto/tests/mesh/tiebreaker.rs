@@ -56,9 +56,9 @@ fn serves_throughout(world: &mut World, holder: NodeId, ms: u64) {
 fn two_healthy_voters_neither_write_the_record_nor_need_it() {
     let (mut world, holder, other) = two();
     serves_throughout(&mut world, holder, 70_000);
-    world.without_dns = [holder, other].into();
+    world.outside.without_dns = [holder, other].into();
     serves_throughout(&mut world, holder, 70_000);
-    assert_eq!(world.swaps, 0);
+    assert_eq!(world.outside.swaps, 0);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_other_voter_takes_over_and_keeps_the_site_when_the_holder_returns() {
         world.node(holder).records.take_if(|_| has_rebooted);
         world.boot(holder);
         serves_throughout(&mut world, other, 30_000);
-        assert_eq!(world.ticket, None, "both voters agree again");
+        assert_eq!(world.outside.ticket, None, "both voters agree again");
         world.crash(other);
         world.until_served(Some(other), 7_000);
     }
@@ -111,7 +111,7 @@ fn a_lone_holder_that_loses_the_dns_service_stops_before_the_other_one_starts() 
     let (mut world, holder, other) = two();
     world.isolate(holder, true);
     world.run_ms(10_000);
-    world.without_dns.insert(holder);
+    world.outside.without_dns.insert(holder);
     serves_throughout(&mut world, holder, 24_000);
     assert_eq!(world.until_served(Some(holder), 21_000).0, other);
 }
@@ -119,9 +119,9 @@ fn a_lone_holder_that_loses_the_dns_service_stops_before_the_other_one_starts() 
 #[test]
 fn a_ticket_that_a_crashed_agent_left_behind_is_removed() {
     let (mut world, holder, _) = two();
-    world.ticket = Some("stead vote node=1 agent=7 at=1".into());
+    world.outside.ticket = Some("stead vote node=1 agent=7 at=1".into());
     serves_throughout(&mut world, holder, 105_000);
-    assert_eq!(world.ticket, None);
+    assert_eq!(world.outside.ticket, None);
 }
 
 #[test]
@@ -149,11 +149,11 @@ fn a_voter_that_serves_alone_notifies_once_without_a_leader() {
     let (mut world, holder, other) = two();
     name_recipient(&mut world, "me");
     world.run_ms(1_000);
-    world.notices.clear();
-    world.notices_fail = true;
+    world.outside.notices.clear();
+    world.outside.notices_fail = true;
     world.crash(holder);
     world.run_ms(125_000);
-    world.notices_fail = false;
+    world.outside.notices_fail = false;
     world.run_ms(300_000);
     assert_eq!(titles(&world), [format!("n{} serves alone: n{} does not answer", other.0, holder.0)]);
 }

@@ -15,12 +15,12 @@ use stead_proto::state::State;
 
 impl World {
     /// A candidate votes for itself and asks the others.
-    pub(super) fn campaign(&mut self, node: NodeId, told: u64) {
+    pub(super) fn ask_for_votes(&mut self, node: NodeId, told: u64) {
         let campaigns = |host: &&mut Host| !host.disk.full && host.disk.last == host.disk.known();
         let Some(host) = self.hosts.get_mut(&node).filter(campaigns) else { return };
         let term = host.disk.vote.0.max(told) + 1;
         host.disk.vote = (term, node);
-        let Some(agent) = host.agent.as_mut().filter(|agent| agent.joined) else { return };
+        let Some(agent) = host.agent.as_mut().filter(|agent| agent.decided.joined) else { return };
         agent.leader = None;
         let leadership = Leadership { node, life: agent.life, term };
         self.tell_raft(node);
@@ -76,7 +76,7 @@ impl World {
                 && self.carries(node, voter)
                 && !follows
                 && !host.disk.full
-                && !agent.rejected_leaders.contains(&node)
+                && !agent.decided.rejected_leaders.contains(&node)
                 && host.disk.vote.0 < term
                 && host.disk.known() <= candidate.disk.last
     }
@@ -121,8 +121,8 @@ impl World {
             let now = self.now;
             let Some((disk, agent)) = self.hosts.get_mut(&peer).and_then(Host::parts) else { continue };
             if agent.still.is_some()
-                || !agent.joined
-                || agent.rejected_leaders.contains(&node)
+                || !agent.decided.joined
+                || agent.decided.rejected_leaders.contains(&node)
                 || disk.vote > (term, node)
                 || disk.full
             {
@@ -217,7 +217,7 @@ impl World {
     pub(super) fn tell_raft(&mut self, node: NodeId) {
         let (now, lasts) = (self.now, self.election_ns());
         let Some(host) = self.hosts.get_mut(&node) else { return };
-        let Some(agent) = host.agent.as_mut().filter(|agent| agent.joined) else { return };
+        let Some(agent) = host.agent.as_mut().filter(|agent| agent.decided.joined) else { return };
         let disk = &host.disk;
         let is_fresh = now - agent.heard_ns < lasts;
         let facts = RaftFacts {

@@ -28,14 +28,17 @@ impl World {
         let bytes = codec::encode(&Message::Testimony(signed), LEASE_FRAME_BYTES_MAX)
             .expect("the value is within its size limit");
         for to in others {
-            self.send(by, to, bytes.clone());
+            self.send_datagram(by, to, bytes.clone());
         }
     }
 
     /// Prefers a holder, to cause the most harm.
     fn victim(&self, others: &[NodeId]) -> NodeId {
         let serves = |node: &&NodeId| {
-            self.hosts.get(*node).and_then(|host| host.agent.as_ref()).is_some_and(|it| !it.serves.is_empty())
+            self.hosts
+                .get(*node)
+                .and_then(|host| host.agent.as_ref())
+                .is_some_and(|it| !it.decided.serves.is_empty())
         };
         others.iter().find(serves).or_else(|| others.first()).copied().unwrap_or_default()
     }
@@ -49,7 +52,7 @@ impl World {
             by,
             grounds: vec![EvidenceKind::Confession { report: [1; 32] }, EvidenceKind::AtHome],
             unix_ms: host.now(self.now).unix_ms,
-            heard: Some(Place { incarnation: host.disk.incarnation, sequence: 1 }),
+            heard: Some(Place { incarnation: host.disk.store.incarnation, sequence: 1 }),
         })
     }
 }

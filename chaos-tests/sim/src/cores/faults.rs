@@ -143,7 +143,7 @@ impl World {
     /// Three nodes tolerate only one that loses acknowledged entries, so all others must be up to date.
     fn set_back(&mut self, node: NodeId) -> bool {
         let knows_all = |host: &Host| {
-            let joined = host.awake().is_some_and(|agent| agent.joined);
+            let joined = host.awake().is_some_and(|agent| agent.decided.joined);
             joined && host.disk.last.1 == self.state.applied && host.disk.known() == host.disk.last
         };
         let all_vote = self.state.config.voters.len() == self.hosts.len();

@@ -3,21 +3,16 @@
 use crate::lease_search::host::Clock;
 use crate::mesh::fixtures::home;
 use crate::mesh::swarm::Attack;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use stead_proto::database::Peer;
-use stead_proto::forward::Forwarding;
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
-use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Event, Mesh, Now, RaftFacts, Records, Start, StoredIsolation, Uplink};
+use stead_proto::memory::Memory;
+use stead_proto::mesh::{Event, Mesh, Now, RaftFacts, Records, Uplink};
 use stead_proto::outside::HostKey;
-use stead_proto::plan::Epoch;
-use stead_proto::report::GateSeen;
-use stead_proto::sign::SecretKey;
 use stead_proto::state::State;
 use stead_proto::time::Span;
+use stead_test_world::server::{Decided, Launch, Store};
 
 use crate::releases::ready_when;
 
@@ -70,17 +65,13 @@ pub struct HostFaults {
 /// Durable state.
 #[derive(Clone, Debug)]
 pub struct Disk {
-    /// How often an agent has started from it.
-    pub incarnation: u64,
+    pub store: Store,
     /// The state that was applied last.
     pub state: Arc<State>,
     /// The last entry of the log, (term, index).
     pub last: (u64, u64),
     /// Term and candidate.
     pub vote: (u64, NodeId),
-    /// The last known progress of each peer.
-    pub memories: Memories,
-    pub stored_isolations: Vec<StoredIsolation>,
     pub full: bool,
     /// The (term, index) up to which entries may have been lost.
     pub forgotten: (u64, u64),
@@ -104,22 +95,12 @@ pub struct Agent {
     pub wakes_ns: u64,
     /// If paused: since when, and the queued events.
     pub still: Option<(u64, Vec<Event>)>,
-    /// Whether it has joined consensus.
-    pub joined: bool,
-    /// Peers that it has isolated.
-    pub refused: BTreeSet<NodeId>,
-    /// Nodes that it rejects as leader.
-    pub rejected_leaders: BTreeSet<NodeId>,
+    pub decided: Decided,
     pub leader: Option<NodeId>,
     /// The last contact with the leader or, on the leader, with a majority.
     pub heard_ns: u64,
-    /// The address and epoch of each endpoint that it serves.
-    pub serves: BTreeMap<Name, (IpAddr, Epoch)>,
     /// The last Raft status sent to the core.
     pub told: RaftFacts,
-    /// What the core has last decided for the forwarder, and has told the keepers of databases.
-    pub forwarding: Box<Forwarding>,
-    pub database_peers: BTreeMap<NodeId, Peer>,
 }
 
 impl Host {
@@ -127,12 +108,10 @@ impl Host {
     #[must_use]
     pub fn new(id: NodeId, clock: Clock, state: Arc<State>) -> Self {
         let disk = Disk {
-            incarnation: 0,
+            store: Store::default(),
             state,
             last: (0, 0),
             vote: (0, NodeId(0)),
-            memories: Memories::default(),
-            stored_isolations: Vec::new(),
             full: false,
             forgotten: (0, 0),
         };
@@ -172,7 +151,7 @@ impl Host {
     /// After a rollback, advances the store beyond what the peers have seen, for the next start.
     pub fn rejoin(&mut self, beyond: Memory) {
         self.disk.vote = (beyond.term, NodeId(0));
-        (self.disk.incarnation, self.disk.forgotten) = (beyond.incarnation, beyond.durable);
+        (self.disk.store.incarnation, self.disk.forgotten) = (beyond.incarnation, beyond.durable);
         (self.agent, self.moved) = (None, true);
     }
 
@@ -198,7 +177,7 @@ impl Host {
     /// The agent, if it can vote.
     #[must_use]
     pub fn elector(&self) -> Option<&Agent> {
-        self.awake().filter(|agent| agent.joined)
+        self.awake().filter(|agent| agent.decided.joined)
     }
 
     /// Its disk and its agent, if one runs.
@@ -208,48 +187,35 @@ impl Host {
     }
 
     /// Starts an agent, unless one runs.
-    pub fn start(&mut self, at_ns: u64, key: SecretKey, election_timeout: Span, seed: u64) {
+    pub fn start(&mut self, at_ns: u64, election_timeout: Span, seed: u64) {
         if self.agent.is_some() {
             return;
         }
-        let now = self.clock.local(at_ns);
-        let disk = &mut self.disk;
-        let own =
-            Memory { incarnation: disk.incarnation, term: disk.vote.0, durable: disk.known(), shared: 0 };
-        let boot = BootId((u128::from(self.id.0) << 64 | u128::from(self.boots + 1)).to_be_bytes());
-        let records = Records::resume(self.tmpfs.clone(), boot, disk.known().1, disk.incarnation == 0, now);
-        disk.incarnation += 1;
         self.lives += 1;
-        let start = Start {
-            me: self.id,
-            key,
-            state: disk.state.clone(),
-            records,
-            own,
-            incarnation: disk.incarnation,
-            memories: disk.memories.clone(),
-            stored_isolations: disk.stored_isolations.clone(),
+        let launch = Launch {
+            node: self.id,
+            now: self.clock.local(at_ns),
+            boot: BootId((u128::from(self.id.0) << 64 | u128::from(self.boots + 1)).to_be_bytes()),
+            tmpfs: self.tmpfs.clone(),
+            state: self.disk.state.clone(),
+            term: self.disk.vote.0,
+            durable: self.disk.known(),
             election_timeout,
             seed,
-            gate: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },
+            slack_ms: 0,
             uplink: Uplink::NoProbe,
             ready_when: ready_when(self.id, self.lives),
             moved: self.moved,
         };
         self.agent = Some(Agent {
             life: self.lives,
-            mesh: Mesh::new(now, start),
+            mesh: self.disk.store.launch(launch),
             wakes_ns: at_ns,
             still: None,
-            joined: false,
-            refused: BTreeSet::new(),
-            rejected_leaders: BTreeSet::new(),
+            decided: Decided::default(),
             leader: None,
             heard_ns: at_ns,
-            serves: BTreeMap::new(),
             told: RaftFacts::default(),
-            forwarding: Box::default(),
-            database_peers: BTreeMap::new(),
         });
     }
 }

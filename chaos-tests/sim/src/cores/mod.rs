@@ -20,6 +20,7 @@ pub mod network;
 pub mod recovery;
 mod second_machine;
 pub mod state_growth;
+mod surroundings;
 pub mod world;
 
 use crate::mesh::fleet::{Found, play_all};

@@ -27,7 +27,7 @@ impl World {
             self.hosts
                 .get(&one)
                 .and_then(|host| host.agent.as_ref())
-                .is_none_or(|it| it.refused.contains(&other))
+                .is_none_or(|it| it.decided.refused.contains(&other))
         };
         !self.cut.contains(&(from, to))
             && !refuses(from, to)
@@ -42,7 +42,7 @@ impl World {
         self.link_quality.delay(&mut self.rng) * MS + self.rng.below(MS)
     }
 
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
+    pub(super) fn send_datagram(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
         if self.has_spare(from, to) {
             let delay = self.delay();
             return self.after(

@@ -52,7 +52,8 @@ impl World {
         if self.injected.faults.contains_key(&Fault::Stop(Stop::Restore)) {
             self.until("comes_back", |world| {
                 let lacks = |host: &&Host| {
-                    host.disk.last < host.disk.known() || host.awake().is_none_or(|agent| !agent.joined)
+                    host.disk.last < host.disk.known()
+                        || host.awake().is_none_or(|agent| !agent.decided.joined)
                 };
                 let lacking: Vec<_> = world.hosts.values().filter(lacks).map(|host| host.id).collect();
                 lacking.is_empty().then_some(()).ok_or_else(|| format!("{lacking:?} do not rejoin"))
@@ -92,7 +93,8 @@ impl World {
     /// Whether the peers have isolated it but lack the majority to commit that. While a third voter rejoins
     /// two, both are needed.
     fn is_lost_without(&self, hostile: NodeId) -> bool {
-        let cut_off = |host: &Host| host.agent.as_ref().is_some_and(|agent| agent.refused.contains(&hostile));
+        let cut_off =
+            |host: &Host| host.agent.as_ref().is_some_and(|agent| agent.decided.refused.contains(&hostile));
         let others = self.voters.iter().filter(|voter| **voter != hostile);
         let others: Vec<&Host> = others.filter_map(|voter| self.hosts.get(voter)).collect();
         2 * others.len() <= self.voters.len() && others.into_iter().all(cut_off)

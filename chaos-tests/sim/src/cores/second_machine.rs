@@ -8,7 +8,6 @@
 use super::host::Host;
 use super::world::{SecondMachine, SimEvent, World};
 use crate::lease_search::host::{Clock, draw_rate};
-use crate::mesh::fixtures::key;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use stead_proto::id::NodeId;
@@ -31,7 +30,7 @@ impl World {
         if let Some(host) = self.hosts.get_mut(&node)
             && let Some(mut spare) = self.spares.remove(&node)
             && spare.announced
-            && host.agent.as_ref().is_none_or(|agent| !agent.joined)
+            && host.agent.as_ref().is_none_or(|agent| !agent.decided.joined)
         {
             host.change_with(&mut spare.host);
             self.send_host_status(node);
@@ -118,7 +117,7 @@ impl World {
         let is_due = !runs && self.now >= spare.starts_ns;
         if is_due {
             let (timeout, seed) = (Span::from_ns(self.election_ns()), self.rng.bits());
-            spare.host.start(self.now, key(node.0), timeout, seed);
+            spare.host.start(self.now, timeout, seed);
         }
         self.spares.insert(node, spare);
         self.after(POLL_EVERY, SimEvent::SecondMachine { node, event: None });
@@ -195,13 +194,13 @@ impl World {
         if self.state.config.pair == Some(node) {
             return;
         }
-        if host.agent.as_ref().is_some_and(|agent| agent.joined || !agent.serves.is_empty()) {
+        if host.agent.as_ref().is_some_and(|agent| agent.decided.joined || !agent.decided.serves.is_empty()) {
             return self.checker.fail("one_machine", format!("{node} has joined from two machines"));
         }
         host.change_with(&mut spare.host);
         host.moved = false;
         if let Some(agent) = &mut host.agent {
-            agent.joined = true;
+            agent.decided.joined = true;
         }
         self.checker.log_step(|| format!("{node} continues on another machine"));
         // The old machine is switched on again, if it is off.

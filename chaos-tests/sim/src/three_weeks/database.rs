@@ -229,10 +229,12 @@ impl Postgres {
             return None;
         }
         let seen = |node: NodeId| {
-            agent.database_peers.get(&node)?.seen.as_ref()?.copies.get(name).filter(|_| is_up(node))
+            agent.decided.database_peers.get(&node)?.seen.as_ref()?.copies.get(name).filter(|_| is_up(node))
         };
         self.peers.retain(|node, _| seen(*node).is_some());
-        self.peers.extend(agent.database_peers.keys().filter_map(|node| Some((*node, seen(*node)?.clone()))));
+        self.peers.extend(
+            agent.decided.database_peers.keys().filter_map(|node| Some((*node, seen(*node)?.clone()))),
+        );
         let step = self.keeper.step(&Facts {
             me,
             now: now.at,

@@ -74,8 +74,8 @@ impl Router {
     }
 
     pub(super) fn step(&mut self, view: &View<'_>, zone: &mut Zone, events: &mut Vec<Event>) {
-        let (now_ms, listed) = (view.now.unix_ms, &view.agent.forwarding.listed);
-        let epoch = view.agent.serves.values().next().map(|(_, epoch)| *epoch);
+        let (now_ms, listed) = (view.now.unix_ms, &view.agent.decided.forwarding.listed);
+        let epoch = view.agent.decided.serves.values().next().map(|(_, epoch)| *epoch);
         if epoch != self.held.map(|(epoch, _)| epoch) {
             (self.held, self.due_ms) = (epoch.map(|epoch| (epoch, now_ms)), 0);
         }

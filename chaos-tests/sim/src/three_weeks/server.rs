@@ -61,7 +61,8 @@ impl Server {
         self.application.step(view, events);
         self.certificate.step(view, events);
         self.router.step(view, zone, events);
-        let reached = view.agent.forwarding.table.peers.keys().copied().filter(|peer| up.contains(peer));
+        let reached =
+            view.agent.decided.forwarding.table.peers.keys().copied().filter(|peer| up.contains(peer));
         if self.connected.last().is_some_and(|last| last.iter().copied().eq(reached.clone())) {
             return;
         }

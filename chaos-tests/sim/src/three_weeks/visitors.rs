@@ -43,7 +43,7 @@ pub(super) fn reach(
 
 /// Whether the server at this address is the holder, or forwards to it.
 fn leads(world: &World, at: IpAddr, holder: NodeId) -> bool {
-    let table = |node| Some(&world.hosts.get(&node)?.agent.as_ref()?.forwarding.table);
+    let table = |node| Some(&world.hosts.get(&node)?.agent.as_ref()?.decided.forwarding.table);
     world.hosts.values().find(|host| host.home == at).is_some_and(|entry| {
         let sends = table(entry.id)
             .and_then(|it| it.routes.values().next())

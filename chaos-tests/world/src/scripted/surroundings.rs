@@ -1,0 +1,137 @@
+//! What the scripted world does with the effects that leave a server.
+
+use super::{HOP, World};
+use crate::effects::Surroundings;
+use crate::server::Server;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use stead_proto::command::Command;
+use stead_proto::fence::FenceOrder;
+use stead_proto::history::HistorySample;
+use stead_proto::id::NodeId;
+use stead_proto::lease::tiebreaker::Swap;
+use stead_proto::memory::Memory;
+use stead_proto::mesh::Event;
+use stead_proto::notify::Notification;
+use stead_proto::outside::{AccessCheck, ExternalCheck};
+use stead_proto::plan::Epoch;
+use stead_proto::time::{Instant, Span};
+
+const FENCE_TAKES: Span = Span::from_ms(3_000);
+const NOTIFICATION_TAKES: Span = Span::from_ms(50);
+const SWAP_TAKES: Span = Span::from_ms(800);
+
+impl Surroundings for World {
+    fn server(&mut self, node: NodeId) -> Option<Server<'_>> {
+        let node = self.nodes.get_mut(&node).filter(|node| node.mesh.is_some())?;
+        Some(Server { tmpfs: &mut node.records, store: &mut node.store, decided: &mut node.decided })
+    }
+
+    fn send(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
+        self.send_datagram(from, to, bytes);
+    }
+
+    fn report(&mut self, from: NodeId, bytes: Vec<u8>) {
+        self.send_own_report(from, bytes);
+    }
+
+    fn forward_report(&mut self, from: NodeId, bytes: Vec<u8>) {
+        self.send_evidence(from, &bytes);
+    }
+
+    fn open_gate(&mut self, node: NodeId, _: IpAddr, _: Epoch, until: Instant) {
+        self.node(node).gate = until;
+    }
+
+    fn close_gate(&mut self, node: NodeId, _: IpAddr) {
+        self.node(node).gate = Instant::ZERO;
+    }
+
+    fn on_joined(&mut self, _: NodeId) {}
+
+    fn on_leaders_rejected(&mut self, node: NodeId) {
+        let steps_down =
+            self.leader == Some(node) && self.node(node).decided.rejected_leaders.contains(&node);
+        if steps_down || !self.majority_follows() {
+            self.leader = None;
+            self.tell_raft();
+        }
+    }
+
+    fn campaign(&mut self, node: NodeId, _: u64) {
+        self.leader = Some(node);
+        self.tell_raft();
+        self.publish();
+    }
+
+    fn propose(&mut self, node: NodeId, ticket: u64, command: Box<Command>) {
+        let done = self.leader == Some(node) && self.majority_follows() && !self.censors.contains(&node);
+        if done {
+            self.commit(&command);
+        }
+        self.push(self.now.after(HOP), node, Event::Proposed { ticket, done });
+    }
+
+    fn set_membership(&mut self, _: NodeId, _: BTreeSet<NodeId>, _: BTreeSet<NodeId>) {
+        self.joint = false;
+    }
+
+    fn accept_term(&mut self, _: NodeId, term: u64, _: NodeId) {
+        self.admitted.push(term);
+    }
+
+    fn rebuild(&mut self, node: NodeId) {
+        assert!(self.diverged.remove(&node), "{node} has the same state as the others");
+        self.publish();
+    }
+
+    fn rejoin(&mut self, node: NodeId, beyond: Memory) {
+        panic!("{node} was rolled back: {beyond:?}");
+    }
+
+    fn check(&mut self, node: NodeId, check: ExternalCheck) {
+        let result = self.look(check);
+        self.push(self.now.after(HOP), node, Event::Checked(result));
+    }
+
+    fn fence(&mut self, node: NodeId, order: FenceOrder) {
+        let fails = self.outside.fence_fails.contains(&node);
+        let failed = fails.then(|| "status 1: no route to the provider".to_string());
+        let event = Event::Fenced { node: order.node, epoch: order.epoch, failed };
+        self.outside.fenced.push((node, order));
+        if !self.outside.fence_hangs.contains(&node) {
+            self.push(self.now.after(FENCE_TAKES), node, event);
+        }
+    }
+
+    fn notify(&mut self, node: NodeId, notification: Notification) {
+        let fails = self.outside.notices_fail;
+        let failed = fails.then(|| "connection refused".to_string().into());
+        let event = Event::Notified { to: notification.to.clone(), failed };
+        self.outside.notices.push((self.now, node, !fails, notification));
+        self.push(self.now.after(NOTIFICATION_TAKES), node, event);
+    }
+
+    fn swap(&mut self, node: NodeId, swap: Swap) {
+        if self.outside.without_dns.contains(&node) {
+            return;
+        }
+        let before = self.outside.ticket.clone();
+        let result = swap.apply(&mut self.outside.ticket);
+        self.outside.swaps += usize::from(self.outside.ticket != before);
+        self.push(self.now.after(SWAP_TAKES), node, Event::Swapped { swap, result });
+    }
+
+    fn check_access(&mut self, node: NodeId, check: AccessCheck) {
+        let result = self.outside.access.answer(self.now, node, check);
+        self.push(self.now.after(HOP), node, Event::AccessChecked(result));
+    }
+
+    fn append_history(&mut self, node: NodeId, sample: &HistorySample) {
+        let unserved: u32 = sample.unserved_ms.iter().map(|(_, ms)| ms).sum();
+        let silent: u32 = sample.nodes.iter().map(|(_, seen)| seen.silent_ms).sum();
+        let node = self.node(node);
+        node.unserved_ms += u64::from(unserved);
+        node.silent_ms += u64::from(silent);
+    }
+}
