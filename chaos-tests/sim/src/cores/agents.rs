@@ -33,7 +33,7 @@ impl World {
         let (now, seed) = (self.now, self.rng.bits());
         let timeout = Span::from_ns(self.election_ns());
         let Some(host) = self.hosts.get_mut(&node).filter(|host| host.agent.is_none()) else { return };
-        host.start(now, timeout, seed);
+        host.start(now, self.plan.releases, timeout, seed);
         let (healthy, attack, unix_ms) = (host.faults.healthy, host.faults.attack, host.now(now).unix_ms);
         self.checker.log_step(|| format!("{node} starts"));
         self.probe(node, healthy);

@@ -14,7 +14,7 @@ use stead_proto::state::State;
 use stead_proto::time::Span;
 use stead_test_world::server::{Decided, Launch, Store};
 
-use crate::releases::ready_when;
+use crate::releases::Releases;
 
 /// The wall clock time at the start of a run.
 pub(crate) const BEGAN_UNIX_MS: u64 = 1_800_000_000_000;
@@ -187,7 +187,7 @@ impl Host {
     }
 
     /// Starts an agent, unless one runs.
-    pub fn start(&mut self, at_ns: u64, election_timeout: Span, seed: u64) {
+    pub fn start(&mut self, at_ns: u64, releases: Releases, election_timeout: Span, seed: u64) {
         if self.agent.is_some() {
             return;
         }
@@ -204,7 +204,7 @@ impl Host {
             seed,
             slack_ms: 0,
             uplink: Uplink::NoProbe,
-            ready_when: ready_when(self.id, self.lives),
+            ready_when: releases.ready_when(self.id, self.lives),
             moved: self.moved,
         };
         self.agent = Some(Agent {

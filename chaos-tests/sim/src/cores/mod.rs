@@ -27,7 +27,6 @@ use crate::mesh::fleet::{Found, play_all};
 use crate::mesh::outcome::Printed;
 use crate::mesh::step_log::StepLog;
 use crate::mesh::swarm::{Fault, HostFault, Shape, Stop};
-use crate::rng::Rng;
 use rustix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
@@ -53,7 +52,7 @@ pub const FLAWS: [(&str, Rule); 3] =
 /// Runs one seed. Enable [`stead_proto::sign::mock`] first, or signatures dominate the run time.
 #[must_use]
 pub fn play(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
-    play_in(World::new(&mut Rng::new(seed), step_log), seed, lasts)
+    play_in(World::new(seed, step_log), seed, lasts)
 }
 
 /// The fault mix of runs with rollbacks.
@@ -73,7 +72,7 @@ const ROLLBACK_FAULTS: [Fault; 10] = [
 /// Runs one seed in which servers are restored from old disk images.
 #[must_use]
 pub fn run_with_rollbacks(seed: u64, lasts: Duration) -> Printed {
-    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    let mut world = World::new(seed, StepLog::default());
     world.plan.faults = ROLLBACK_FAULTS.to_vec();
     play_in(world, seed, lasts)
 }
@@ -81,7 +80,7 @@ pub fn run_with_rollbacks(seed: u64, lasts: Duration) -> Printed {
 /// Runs one seed with its usual faults, and many restarts that keep their leases.
 #[must_use]
 pub fn run_with_restarts(seed: u64, lasts: Duration) -> Printed {
-    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    let mut world = World::new(seed, StepLog::default());
     world.restarts_keep_leases = true;
     world.plan.faults.extend([Fault::Stop(Stop::Restart); 4]);
     play_in(world, seed, lasts)

@@ -117,7 +117,7 @@ impl World {
         let is_due = !runs && self.now >= spare.starts_ns;
         if is_due {
             let (timeout, seed) = (Span::from_ns(self.election_ns()), self.rng.bits());
-            spare.host.start(self.now, timeout, seed);
+            spare.host.start(self.now, self.plan.releases, timeout, seed);
         }
         self.spares.insert(node, spare);
         self.after(POLL_EVERY, SimEvent::SecondMachine { node, event: None });

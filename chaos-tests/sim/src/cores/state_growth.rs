@@ -6,7 +6,6 @@
 use super::world::World;
 use crate::mesh::step_log::StepLog;
 use crate::mesh::swarm::{Fault, HostFault, Shape};
-use crate::rng::Rng;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,7 +71,7 @@ impl GrowthResult {
 /// `told` after each part.
 #[must_use]
 pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> GrowthResult {
-    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    let mut world = World::new(seed, StepLog::default());
     world.plan.faults = FAULTS.into();
     let calm_ms = u64::try_from(calm.as_millis()).unwrap_or(u64::MAX);
     (world.plan.calm_ms, world.plan.orders_ms) = (calm_ms, calm_ms);

@@ -11,6 +11,7 @@ use crate::mesh::outcome::Outcome;
 use crate::mesh::step_log::StepLog;
 use crate::mesh::swarm::FaultCounts;
 use crate::mesh::swarm::{Fault, HostFault, LinkQuality, Plan};
+use crate::releases::Releases;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,8 +132,9 @@ pub enum SimEvent {
 impl World {
     /// Draws a plan and starts all agents.
     #[must_use]
-    pub fn new(rng: &mut Rng, step_log: StepLog) -> Self {
-        let plan = Plan::draw(rng, Fault::applies_to_cores);
+    pub fn new(seed: u64, step_log: StepLog) -> Self {
+        let rng = &mut Rng::new(seed);
+        let plan = Plan::draw(rng, Releases::of_seed(seed), Fault::applies_to_cores);
         let mut world = Self::found(&genesis(&plan), plan, rng, step_log);
         for id in world.hosts.keys().copied().collect::<Vec<_>>() {
             world.start(id);

@@ -2,6 +2,7 @@
 //! together can mask each other (swarm testing; Groce et al., ISSTA 2012).
 
 use crate::lease_search::host::draw_rate;
+use crate::releases::Releases;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -216,11 +217,12 @@ pub struct Plan {
     pub sync_ms: u64,
     /// The rate of each node's clock, in ns per true ms.
     pub rates: Vec<u64>,
+    pub releases: Releases,
 }
 
 impl Plan {
     /// Draws a plan from the faults that `may_strike` allows.
-    pub fn draw(rng: &mut Rng, may_strike: impl Fn(Fault) -> bool) -> Self {
+    pub fn draw(rng: &mut Rng, releases: Releases, may_strike: impl Fn(Fault) -> bool) -> Self {
         // Cost grows with the cube of the mesh size, while three nodes reproduce most failures (Yuan et al.,
         // OSDI 2014).
         let nodes = rng.pick(&[3, 3, 3, 3, 3, 3, 4, 5, 5, 7]);
@@ -245,6 +247,7 @@ impl Plan {
             orders_ms: rng.pick(&[2_000, 10_000, 30_000]),
             sync_ms: rng.between(0, 10),
             rates,
+            releases,
         }
     }
 }

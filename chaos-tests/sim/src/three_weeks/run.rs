@@ -143,8 +143,7 @@ impl Run {
 
     pub(super) fn boot(&mut self, node: NodeId) {
         if let Some(host) = self.world.hosts.get_mut(&node) {
-            // A first start would be one of the previous release.
-            (host.lives, host.faults.healthy) = (host.lives.max(1), false);
+            host.faults.healthy = false;
             host.faults.wall_off_ms = self.skipped_ms.cast_signed();
         }
         self.world.start(node);

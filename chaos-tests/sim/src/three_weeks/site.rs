@@ -3,6 +3,7 @@
 use crate::lease_search::host::draw_rate;
 use crate::mesh::fixtures::{self, member, web, www};
 use crate::mesh::swarm::{LinkQuality, Plan};
+use crate::releases::Releases;
 use crate::rng::Rng;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,7 @@ pub(super) fn plan(rng: &mut Rng) -> Plan {
         orders_ms: 0,
         sync_ms: rng.between(0, 10),
         rates: (0..WITNESS.0).map(|_| draw_rate(rng, false)).collect(),
+        releases: Releases::NEWEST,
     }
 }
 

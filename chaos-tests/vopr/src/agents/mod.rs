@@ -41,6 +41,7 @@ use stead_sim::mesh::invariants::Violation;
 use stead_sim::mesh::outcome::Outcome;
 use stead_sim::mesh::step_log::StepLog;
 use stead_sim::mesh::swarm::{Fault, FaultCounts, Plan};
+use stead_sim::releases::Releases;
 use stead_sim::rng::Rng;
 use tokio::time::sleep;
 use world::World;
@@ -79,7 +80,7 @@ pub struct Run {
 pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
     let Run { seed, lasts, flaw, step_log } = run;
     let mut rng = Rng::new(seed);
-    let plan = Plan::draw(&mut rng, Fault::applies_to_vopr);
+    let plan = Plan::draw(&mut rng, Releases::of_seed(seed), Fault::applies_to_vopr);
     if let Some(Flaw::Without(rule)) = flaw {
         rule.switch_off();
     }

@@ -29,7 +29,6 @@ use stead_sim::mesh::fixtures;
 use stead_sim::mesh::fixtures::{genesis, key, key_seed};
 use stead_sim::mesh::step_log::StepLog;
 use stead_sim::mesh::swarm::{Attack, Plan};
-use stead_sim::releases::ready_when;
 use stead_sim::rng::Rng;
 use tokio::task::JoinHandle;
 
@@ -236,7 +235,7 @@ impl World {
             seed,
             witness: Arc::new(self.checker.clone()),
             roster: machine.seed.clone(),
-            ready_when: ready_when(id, machine.lives),
+            ready_when: self.plan.releases.ready_when(id, machine.lives),
         }
     }
 
