@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use stead_sim::mesh::fleet::Fleet;
+use stead_sim::mesh::outcome::Printed;
 use stead_sim::mesh::swarm::Fault;
 use stead_test_needs::is_long_run;
 use stead_vopr::known_bugs::{Bug, all};
@@ -32,6 +34,18 @@ fn a_mesh_keeps_its_promises_whatever_goes_wrong_and_works_again_afterwards() {
     assert!(found.failures.is_empty(), "{:?}", found.failures);
     let never = found.never_injected(Fault::applies_to_vopr);
     assert!(never.is_empty() || !is_long_run(), "{never:?}");
+}
+
+#[test]
+fn only_the_rollback_check_keeps_a_restored_server_from_losing_acknowledged_commands() {
+    let violation = |flaw: &[&str]| {
+        let output = Command::new(PROGRAM).args(["vopr", "--old-image"]).args(flaw).output().unwrap();
+        assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice::<Printed>(&output.stdout).unwrap().outcome.violation
+    };
+    assert_eq!(violation(&[]), None);
+    let without = violation(&["--flaw", "no-recall"]).unwrap();
+    assert!(without.starts_with("no_rollback") && without.contains("acked_never_lost"), "{without}");
 }
 
 /// The lease rules and the isolation rules have their own tests.

@@ -36,7 +36,7 @@ pub struct Outcome {
     pub acked: u64,
     /// Hostile servers that were isolated.
     pub isolated: u64,
-    /// The first violation.
+    /// The first violation, or that of each rule if the run went on.
     pub violation: Option<String>,
 }
 

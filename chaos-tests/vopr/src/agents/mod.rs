@@ -20,6 +20,7 @@ pub mod flaw;
 pub mod invariants;
 pub mod machine;
 pub mod net;
+mod old_image;
 pub mod replacement;
 mod second_machine;
 pub mod time;
@@ -64,12 +65,20 @@ const FRESH_ORDERS: u32 = 3;
 #[derive(Clone, Debug)]
 pub struct Run {
     pub seed: u64,
-    /// How long faults go on.
-    pub lasts: Duration,
+    pub schedule: Schedule,
     /// A known bug, planted to be found.
     pub flaw: Option<Flaw>,
     /// The part of the run to trace.
     pub step_log: StepLog,
+}
+
+/// Where the faults of a run come from.
+#[derive(Clone, Copy, Debug)]
+pub enum Schedule {
+    /// They are drawn from the seed, and go on for this long.
+    Random(Duration),
+    /// A server is restored from an image that lacks acknowledged commands, while the only other one that has them is down.
+    OldImage,
 }
 
 /// Runs the faults, then the recovery. Needs a single-threaded runtime with paused time, and an empty
@@ -78,51 +87,76 @@ pub struct Run {
 /// # Errors
 /// If `dir` cannot be written.
 pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
-    let Run { seed, lasts, flaw, step_log } = run;
+    let Run { seed, schedule, flaw, step_log } = run;
     let mut rng = Rng::new(seed);
-    let plan = Plan::draw(&mut rng, Releases::of_seed(seed), Fault::applies_to_vopr);
+    let plan = match schedule {
+        Schedule::Random(_) => Plan::draw(&mut rng, Releases::of_seed(seed), Fault::applies_to_vopr),
+        Schedule::OldImage => old_image::plan(),
+    };
     if let Some(Flaw::Without(rule)) = flaw {
         rule.switch_off();
     }
     let mut world = World::new(plan, flaw, &mut rng, dir, step_log)?;
-    let cluster = world.genesis.cluster().map_err(io::Error::other)?;
-    let client = |rng: &mut Rng| Client {
-        cluster,
+    let injected = match schedule {
+        Schedule::Random(lasts) => play_random(&mut world, lasts, rng).await?,
+        Schedule::OldImage => {
+            let (client, mail) = (client(&world, &mut rng)?, tokio::spawn(world.net.clone().deliver()));
+            start_all(&mut world, &mut rng);
+            old_image::play(&mut world, client, &mut rng).await?;
+            mail.abort();
+            FaultCounts::default()
+        }
+    };
+    Ok(outcome(seed, &world, injected))
+}
+
+fn client(world: &World, rng: &mut Rng) -> io::Result<Client> {
+    Ok(Client {
+        cluster: world.genesis.cluster().map_err(io::Error::other)?,
         nodes: world.machines.keys().copied().collect(),
         views: world.views(),
         net: world.net.clone(),
         time: world.time,
         checker: world.checker.clone(),
         rng: Rng::new(rng.bits()),
-    };
-    let (orders, last_orders, replacer) = (client(&mut rng), client(&mut rng), client(&mut rng));
+    })
+}
+
+fn start_all(world: &mut World, rng: &mut Rng) {
+    for id in world.machines.keys().copied().collect::<Vec<_>>() {
+        world.start(id, rng);
+    }
+}
+
+/// Ends at the first violation.
+async fn play_random(world: &mut World, lasts: Duration, mut rng: Rng) -> io::Result<FaultCounts> {
+    let (orders, last_orders, replacer) =
+        (client(world, &mut rng)?, client(world, &mut rng)?, client(world, &mut rng)?);
     let replacer =
         replacement::replace_lost(world.replacements.clone(), world.views(), replacer, world.machines.len());
     let replacer = tokio::spawn(replacer);
     let mail = tokio::spawn(world.net.clone().deliver());
     let orders = tokio::spawn(orders.run(world.plan.orders_ms));
-    for id in world.machines.keys().copied().collect::<Vec<_>>() {
-        world.start(id, &mut rng);
-    }
+    start_all(world, &mut rng);
     let mut faults = Faults::default();
     let (checker, lasts_ms) = (world.checker.clone(), u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
     tokio::select! {
         biased;
         _ = checker.violated() => {}
-        done = run_faults(&mut world, &mut faults, &mut rng, lasts_ms) => done?,
+        done = run_faults(world, &mut faults, &mut rng, lasts_ms) => done?,
     }
     orders.abort();
     if checker.verdict().is_none() {
-        faults.end(&mut world, &mut rng)?;
+        faults.end(world, &mut rng)?;
         tokio::select! {
             biased;
             _ = checker.violated() => {}
-            healed = heal(&mut world, &mut faults, last_orders, &mut rng) => healed?,
+            healed = heal(world, &mut faults, last_orders, &mut rng) => healed?,
         }
     }
     replacer.abort();
     mail.abort();
-    Ok(outcome(seed, &world, faults.injected))
+    Ok(faults.injected)
 }
 
 async fn run_faults(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_ms: u64) -> io::Result<()> {
@@ -271,6 +305,7 @@ async fn recover(
 
 fn outcome(seed: u64, world: &World, injected: FaultCounts) -> Outcome {
     let Seen { leaders, takeovers, entries, acked, isolated } = world.checker.seen();
+    let violations: Vec<String> = world.checker.violations().iter().map(Violation::to_string).collect();
     Outcome {
         seed,
         trace: world.checker.trace().to_string(),
@@ -282,6 +317,6 @@ fn outcome(seed: u64, world: &World, injected: FaultCounts) -> Outcome {
         entries,
         acked,
         isolated,
-        violation: world.checker.verdict().as_ref().map(Violation::to_string),
+        violation: (!violations.is_empty()).then(|| violations.join("; ")),
     }
 }

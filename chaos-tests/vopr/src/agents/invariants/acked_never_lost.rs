@@ -1,20 +1,18 @@
-//! An acknowledged command is never lost: it was applied, and every node eventually reaches its index.
-//! `one_history` checks that no node has another entry there.
+//! An acknowledged command is never lost: it was applied, no node applies another one in its place, and every node eventually
+//! reaches its index.
 
 use super::one_history::OneHistory;
+use std::collections::BTreeMap;
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-/// Tracks the highest acknowledged index.
+/// The acknowledged commands by index.
 #[derive(Debug, Default)]
-pub(super) struct AckedNeverLost {
-    count: u64,
-    last: u64,
-}
+pub(super) struct AckedNeverLost(BTreeMap<u64, Vec<u8>>);
 
 impl AckedNeverLost {
     pub(super) fn acked(&mut self, index: u64, command: &[u8], history: &OneHistory) -> Result<(), String> {
-        (self.count, self.last) = (self.count + 1, self.last.max(index));
+        self.0.entry(index).or_insert_with(|| command.to_vec());
         if history.holds(index, command) {
             Ok(())
         } else {
@@ -22,15 +20,24 @@ impl AckedNeverLost {
         }
     }
 
-    pub(super) fn scan(&self, node: NodeId, state: &State) -> Result<(), String> {
-        if state.applied >= self.last {
+    pub(super) fn applied(&self, node: NodeId, index: u64, command: &[u8]) -> Result<(), String> {
+        if self.0.get(&index).is_none_or(|acked| acked == command) {
             Ok(())
         } else {
-            Err(format!("{node} ends at entry {}, but {} was acknowledged", state.applied, self.last))
+            Err(format!("{node} applied another command in place of the acknowledged entry {index}"))
         }
     }
 
-    pub(super) const fn count(&self) -> u64 {
-        self.count
+    pub(super) fn scan(&self, node: NodeId, state: &State) -> Result<(), String> {
+        match self.0.keys().next_back() {
+            Some(last) if state.applied < *last => {
+                Err(format!("{node} ends at entry {}, but {last} was acknowledged", state.applied))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        u64::try_from(self.0.len()).unwrap_or(u64::MAX)
     }
 }

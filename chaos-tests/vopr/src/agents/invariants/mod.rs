@@ -1,7 +1,7 @@
 //! The invariants that are checked after every event, one per file.
 //!
 //! **Invariant.** Checks receive events and inspect nothing themselves. They are incremental, so they can
-//! afford to see every event. The first violation ends the run.
+//! afford to see every event. The first violation ends a random run.
 
 mod acked_never_lost;
 mod election_safety;
@@ -45,7 +45,8 @@ struct Invariants {
     no_rollback: NoRollback,
     honest_stay: HonestStay,
     calm_incidents: CalmIncidents,
-    violation: Option<Violation>,
+    /// The first violation of each rule, in their order.
+    violations: Vec<Violation>,
 }
 
 /// Coverage statistics.
@@ -172,7 +173,13 @@ impl Checker {
     /// The first violation, if there was one.
     #[must_use]
     pub fn verdict(&self) -> Option<Violation> {
-        self.lock().violation.clone()
+        self.lock().violations.first().cloned()
+    }
+
+    /// The first violation of each rule.
+    #[must_use]
+    pub fn violations(&self) -> Vec<Violation> {
+        self.lock().violations.clone()
     }
 
     #[must_use]
@@ -195,10 +202,10 @@ impl Checker {
     fn check(&self, rule: &'static str, look: impl FnOnce(&mut Invariants) -> Result<(), String>) {
         let mut invariants = self.lock();
         if let Err(what) = look(&mut invariants)
-            && invariants.violation.is_none()
+            && invariants.violations.iter().all(|earlier| earlier.rule != rule)
         {
             self.log_step(|| format!("VIOLATION of {rule}: {what}"));
-            invariants.violation = Some(Violation { rule, what, at_ms: self.time.ms() });
+            invariants.violations.push(Violation { rule, what, at_ms: self.time.ms() });
             self.found.notify_waiters();
         }
     }
@@ -229,6 +236,9 @@ impl Witness for Checker {
                 self.step_log.applied(self.time.ms(), node, index, command, state);
             }
             invariants.one_history.applied(node, index, command, state)
+        });
+        self.check("acked_never_lost", |invariants| {
+            invariants.acked_never_lost.applied(node, index, command)
         });
         self.check("honest_stay", |invariants| invariants.honest_stay.applied(state));
         self.check("calm_incidents", |invariants| {

@@ -11,7 +11,7 @@ use stead_sim::mesh::outcome::Printed;
 use stead_sim::mesh::step_log::StepLog;
 use stead_sim::tally::Row;
 use stead_vopr::agents::flaw::Flaw;
-use stead_vopr::agents::{Run, play};
+use stead_vopr::agents::{Run, Schedule, play};
 
 /// Simulate whole meshes in virtual time: real agents on faulty disks, clocks and links.
 #[derive(Debug, Args)]
@@ -25,6 +25,9 @@ pub(crate) struct Arguments {
     /// How long the faults of a run go on, in virtual minutes.
     #[arg(long, default_value_t = 30)]
     minutes: u64,
+    /// Instead of random faults, restore a server from an old image while the only other one with the newest commands is down.
+    #[arg(long, conflicts_with_all = ["seeds", "minutes", "tell_until"])]
+    old_image: bool,
     /// Plant a known bug, which the search must find. `help` lists the names.
     #[arg(long)]
     flaw: Option<String>,
@@ -58,9 +61,11 @@ pub(crate) fn main(arguments: Arguments) -> anyhow::Result<()> {
 
 fn one(arguments: &Arguments) -> anyhow::Result<()> {
     let seed = arguments.seed;
+    let lasts = Duration::from_secs(60 * arguments.minutes);
+    let schedule = if arguments.old_image { Schedule::OldImage } else { Schedule::Random(lasts) };
     let run = Run {
         seed,
-        lasts: Duration::from_secs(60 * arguments.minutes),
+        schedule,
         flaw: arguments.flaw.as_deref().map(flaw_named).transpose()?,
         step_log: step_log(arguments)?,
     };
