@@ -7,6 +7,7 @@ pub mod database;
 pub mod forged_raft;
 pub mod lease_search;
 pub mod mesh;
+mod models;
 pub mod releases;
 pub mod rng;
 pub mod tally;

@@ -1,7 +1,7 @@
 //! The application on one server, with the agent's real rules for its health, and a model of the trial of configuration files.
 
 use super::site;
-use super::view::{Told, View};
+use crate::models::view::{Told, View};
 use stead_proto::health::{Advice, Health, Probed, Verdict};
 use stead_proto::mesh::{Event, UpkeepEvent};
 use stead_proto::report::ServiceSeen;

@@ -1,6 +1,6 @@
 //! The certificate of one server, with the agent's real rules for its renewal, and a CA that fails now and then.
 
-use super::view::{Told, View};
+use crate::models::view::{Told, View};
 use crate::rng::Rng;
 use stead_proto::certificates::renewal::{Backoff, DAY_S, Period, Rank, condition, renews_at_s};
 use stead_proto::mesh::Event;

@@ -7,8 +7,6 @@
 
 mod application;
 mod certificate;
-mod database;
-mod dns;
 mod faults;
 mod outcome;
 mod provider;
@@ -17,7 +15,6 @@ mod record;
 mod run;
 mod server;
 mod site;
-mod view;
 mod visitors;
 mod writes;
 
@@ -25,11 +22,9 @@ pub use outcome::{Cause, Outcome, Summary};
 pub use record::Record;
 
 pub use crate::absence::{ABSENCE_MS, Fault, HOUR_MS, MINUTE_MS};
+pub use crate::models::TICK_MS;
 
 use crate::mesh::step_log::StepLog;
-
-/// As often as a keeper looks at its database.
-pub const TICK_MS: u64 = 200;
 
 /// How much of the time the cores run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

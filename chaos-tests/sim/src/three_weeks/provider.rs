@@ -1,8 +1,8 @@
 //! The providers, the builder that rents machines from them, and the first boot of those.
 
 use super::MINUTE_MS;
-use super::view::Told;
 use crate::mesh::fixtures::key;
+use crate::models::view::Told;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use stead_proto::mesh::{Event, UpkeepEvent};

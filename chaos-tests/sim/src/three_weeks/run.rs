@@ -1,8 +1,6 @@
 //! One run: prepares the mesh, advances the time, and counts the visitors.
 
 use super::certificate::AGE_DAYS;
-use super::database::Log;
-use super::dns::Zone;
 use super::outcome::{Cause, Outcome};
 use super::provider::Providers;
 use super::server::{RIGHT, Server};
@@ -14,6 +12,8 @@ use crate::cores::host::BEGAN_UNIX_MS;
 use crate::cores::world::World;
 use crate::mesh::fixtures::{operator, web};
 use crate::mesh::step_log::StepLog;
+use crate::models::database::Log;
+use crate::models::dns::Zone;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::certificates::renewal::DAY_S;

@@ -2,19 +2,20 @@
 
 use super::application::Application;
 use super::certificate::Certificate;
-use super::database::Postgres;
-use super::dns::{Router, Zone};
 use super::site;
-use super::view::{Told, View};
-use crate::mesh::fixtures::home;
+use crate::models::database::Postgres;
+use crate::models::dns::{Router, Zone};
+use crate::models::forwarder::Forwarder;
+use crate::models::view::View;
 use crate::rng::Rng;
 use std::collections::BTreeSet;
-use stead_proto::forward::{Activity, ForwarderSeen};
-use stead_proto::id::{NodeId, PublicKey};
+use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 
 /// The content of the configuration files with which the application works.
 pub(super) const RIGHT: &str = "right";
+/// The time to copy a database of a few GB.
+const COPY_MS: u64 = 300_000;
 
 #[derive(Debug)]
 pub(super) struct Server {
@@ -24,8 +25,7 @@ pub(super) struct Server {
     pub(super) certificate: Certificate,
     pub(super) postgres: Postgres,
     router: Router,
-    /// The servers that the forwarder reaches.
-    connected: Told<BTreeSet<NodeId>>,
+    forwarder: Forwarder,
 }
 
 impl Server {
@@ -36,9 +36,9 @@ impl Server {
             has_token: true,
             application: Application::start(now_ms, &site::files(RIGHT)),
             certificate: Certificate::new(issued_s, Rng::new(rng.bits())),
-            postgres: Postgres::empty(rng),
+            postgres: Postgres::empty(COPY_MS, rng),
             router: Router::new(),
-            connected: Told::nothing(),
+            forwarder: Forwarder::new(),
         }
     }
 
@@ -47,7 +47,7 @@ impl Server {
         self.application.restart(now_ms);
         self.certificate.restart();
         self.postgres.restart(rng);
-        (self.router, self.connected) = (Router::new(), Told::nothing());
+        (self.router, self.forwarder) = (Router::new(), Forwarder::new());
     }
 
     /// All but the database. `up` are the servers that run.
@@ -61,20 +61,6 @@ impl Server {
         self.application.step(view, events);
         self.certificate.step(view, events);
         self.router.step(view, zone, events);
-        let reached =
-            view.agent.decided.forwarding.table.peers.keys().copied().filter(|peer| up.contains(peer));
-        if self.connected.last().is_some_and(|last| last.iter().copied().eq(reached.clone())) {
-            return;
-        }
-        if let Some(connected) = self.connected.news(reached.collect()) {
-            events.push(Event::Forwarder(Some(Box::new(ForwarderSeen {
-                key: PublicKey([2; 32]),
-                port: 7_833,
-                public: [home(view.me)].into(),
-                problem: None,
-                unreachable: BTreeSet::new(),
-                activity: Activity { connected, ..Activity::default() },
-            }))));
-        }
+        self.forwarder.step(view, |peer| up.contains(&peer), events);
     }
 }

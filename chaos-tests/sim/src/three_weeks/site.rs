@@ -3,29 +3,28 @@
 use crate::lease_search::host::draw_rate;
 use crate::mesh::fixtures::{self, member, web, www};
 use crate::mesh::swarm::{LinkQuality, Plan};
+use crate::models::site::{HOST, database, dns, domain};
 use crate::releases::Releases;
 use crate::rng::Rng;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_proto::dns::{self, Dns, TTL_S_DEFAULT};
 use stead_proto::forward::Forward;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::Role;
 use stead_proto::service::{Check, Restart, RestartHow, Service};
+use stead_proto::site::Site;
 use stead_proto::site::certificate::{CertificateSpec, LETS_ENCRYPT};
 use stead_proto::site::configuration::{ConfigurationSpec, File, Origin, Tree};
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::site::database::Alone;
 use stead_proto::site::fence::FencePolicy;
 use stead_proto::site::rebuild::{Account, RebuildPolicy, ServerSource, ServerTemplate};
-use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 
 /// Those of the nodes, in their order.
 pub(super) const PROVIDERS: [&str; 4] = ["hetzner", "digitalocean", "vultr", "another"];
 pub(super) const SERVERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub(super) const WITNESS: NodeId = NodeId(4);
 pub(super) const REBUILD_AFTER_MS: u32 = 300_000;
-const HOST: &str = "www.example.org";
 
 /// The agents' default timing, on links between data centres.
 pub(super) fn plan(rng: &mut Rng) -> Plan {
@@ -55,41 +54,17 @@ pub(super) fn genesis(plan: &Plan) -> Genesis {
 
 /// Service, certificate, database and configuration files all have the name `web`.
 pub(super) fn site(plan: &Plan, files: Arc<Tree>) -> Site {
-    let dns = Dns {
-        service: "cloudflare".into(),
-        zone: "example.org".into(),
-        ttl_s: TTL_S_DEFAULT,
-        token_file: "/etc/stead/dns.token".into(),
-        server: None,
-    };
-    let endpoint = EndpointSpec {
-        address: dns::placeholder_address(HOST),
-        ports: vec![443],
-        host: Some(HOST.into()),
-        services: [web()].into(),
-        driver: Driver::Dns(dns.clone()),
-        lease_ms: plan.lease_ms,
-        prefer: Vec::new(),
-        holding: HoldingText::default(),
-        forward: Some(Forward::default()),
-    };
+    let endpoint = domain(plan.lease_ms, Some(Forward::default()));
     let certificate = CertificateSpec {
         names: [HOST.into()].into(),
-        dns,
+        dns: dns(),
         ca: LETS_ENCRYPT.into(),
         ca_root_file: None,
         directory: None,
         group: None,
         reload: None,
     };
-    let database = DatabaseSpec {
-        on: SERVERS.map(name_of).into(),
-        installation: Installation::Unit("postgresql@15-main.service".into()),
-        port: 6_432,
-        alone: Alone::Write,
-        patience_ms: 2_000,
-        endpoint: Some(www()),
-    };
+    let database = database(&SERVERS, Alone::Write);
     let origin = Origin { directory: "web".into(), git: None };
     let fence = FencePolicy {
         command: vec!["/usr/local/bin/fence".into()],

@@ -2,10 +2,10 @@
 //!
 //! Every visitor writes to the database, and none waits or repeats his request. So a pause counts as an outage.
 
-use super::dns::Zone;
 use super::outcome::Cause;
 use super::server::Server;
 use crate::cores::world::World;
+use crate::models::dns::Zone;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use stead_proto::id::NodeId;

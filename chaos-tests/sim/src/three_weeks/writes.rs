@@ -1,10 +1,10 @@
 //! Steps the models on all servers, and follows one write from the holder's application to the copies of the database.
 
-use super::database::Source;
 use super::run::Run;
 use super::server::Server;
-use super::view::View;
 use crate::cores::world::World;
+use crate::models::database::Source;
+use crate::models::view::View;
 use std::collections::BTreeMap;
 use stead_proto::id::{Name, NodeId};
 
@@ -32,7 +32,7 @@ impl Run {
         let mut copies: BTreeMap<NodeId, BTreeMap<NodeId, u64>> = BTreeMap::new();
         for (node, server) in &mut self.servers {
             let Some(view) = view(&self.world, *node, &self.name, server) else { continue };
-            let source = sources.iter().find(|source| source.admits(&view));
+            let source = sources.iter().find(|source| source.admits(view.me, view.record()));
             if let Some((source, lsn)) = source.zip(server.postgres.follow(source, view.is_full)) {
                 copies.entry(source.node).or_default().insert(*node, lsn);
             }
@@ -48,7 +48,7 @@ impl Run {
                 (self.outcome.writes, acknowledged_by) = (self.outcome.writes + 1, Some(*node));
             }
             server.step(&view, &mut self.zone, &up, &mut events);
-            let source = sources.iter().find(|source| source.admits(&view));
+            let source = sources.iter().find(|source| source.admits(view.me, view.record()));
             server.postgres.step(&view, source, |peer| up.contains(&peer), &mut events);
             events.drain(..).for_each(|event| self.world.handle(*node, event));
         }
@@ -59,6 +59,6 @@ impl Run {
 /// `None` while the server is off, or has no site.
 fn view<'a>(world: &'a World, me: NodeId, name: &'a Name, server: &Server) -> Option<View<'a>> {
     let host = world.hosts.get(&me).filter(|host| !host.disk.state.site.endpoints.is_empty())?;
-    let (now, state, agent) = (host.now(world.now), &*host.disk.state, host.agent.as_ref()?);
-    Some(View { me, now, state, agent, name, has_token: server.has_token, is_full: host.disk.full })
+    let (now, state, decided) = (host.now(world.now), &*host.disk.state, &host.agent.as_ref()?.decided);
+    Some(View { me, now, state, decided, name, has_token: server.has_token, is_full: host.disk.full })
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::database::relay::Access;
 use stead_proto::database::{
     Action, Awaited, Confirmed, Data, DatabaseSeen, DatabasesSeen, Facts, Keeper, Local, Marker, Position,
-    Sender, Server, Standby, Verifier, Writable,
+    Record, Sender, Server, Standby, Verifier, Writable,
 };
 use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::mesh::Event;
@@ -22,7 +22,7 @@ const ACTIONS_PER_STEP_MAX: usize = 4;
 
 /// The last position of each timeline. A position counts commits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Log(BTreeMap<u32, u64>);
+pub(crate) struct Log(BTreeMap<u32, u64>);
 
 #[derive(Clone, Debug)]
 struct Disk {
@@ -41,15 +41,15 @@ enum Process {
 
 /// A primary as its copies see it.
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) node: NodeId,
+pub(crate) struct Source {
+    pub(crate) node: NodeId,
     disk: Disk,
     epoch: u64,
     copies: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
-pub(super) struct Postgres {
+pub(crate) struct Postgres {
     disk: Option<Disk>,
     process: Process,
     keeper: Keeper,
@@ -62,6 +62,8 @@ pub(super) struct Postgres {
     told: Told<DatabaseSeen>,
     roles: Roles,
     peers: BTreeMap<NodeId, DatabaseSeen>,
+    /// How long it takes to make a whole copy.
+    copy_ms: u64,
 }
 
 /// What the keeper needs of one state, which lasts for many steps.
@@ -76,7 +78,7 @@ struct Roles {
 
 impl Log {
     /// How many of these commits `other` lacks.
-    pub(super) fn missing_in(&self, other: &Self) -> u64 {
+    pub(crate) fn missing_in(&self, other: &Self) -> u64 {
         let mut begin = 0;
         let missing = |(timeline, end): (&u32, &u64)| {
             let has = other.0.get(timeline).copied().unwrap_or(0).max(std::mem::replace(&mut begin, *end));
@@ -85,7 +87,7 @@ impl Log {
         self.0.iter().map(missing).sum()
     }
 
-    pub(super) fn add(&mut self, position: Position) {
+    pub(crate) fn add(&mut self, position: Position) {
         self.0.insert(position.timeline, position.lsn);
     }
 
@@ -101,7 +103,7 @@ impl Log {
 }
 
 impl Postgres {
-    pub(super) fn empty(rng: &mut Rng) -> Self {
+    pub(crate) fn empty(copy_ms: u64, rng: &mut Rng) -> Self {
         Self {
             disk: None,
             process: Process::Stopped,
@@ -112,42 +114,43 @@ impl Postgres {
             told: Told::nothing(),
             roles: Roles::default(),
             peers: BTreeMap::new(),
+            copy_ms,
         }
     }
 
     /// The database that the mesh adopts.
-    pub(super) fn found(&mut self) {
+    pub(crate) fn found(&mut self) {
         let log = Log([(1, 1)].into());
         self.disk = Some(Disk { log, marker: None, starts_read_only: false, awaited: Awaited::NOBODY });
         self.process = primary(true);
     }
 
     /// After a power cut.
-    pub(super) fn restart(&mut self, rng: &mut Rng) {
+    pub(crate) fn restart(&mut self, rng: &mut Rng) {
         let keeper = Keeper::new(rng.bits(), self.keeper.confirmed(), Rules::SOUND);
-        *self = Self { disk: self.disk.take(), keeper, ..Self::empty(rng) };
+        *self = Self { disk: self.disk.take(), keeper, ..Self::empty(self.copy_ms, rng) };
     }
 
-    pub(super) fn deadline_ms(&self) -> Option<u64> {
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
         self.busy.as_ref().map(|(_, until_ms)| *until_ms)
     }
 
-    pub(super) fn log(&self) -> Option<&Log> {
+    pub(crate) fn log(&self) -> Option<&Log> {
         self.disk.as_ref().map(|disk| &disk.log)
     }
 
     /// The epoch for which the relay lets the application in.
-    pub(super) fn open_for(&self) -> Option<u64> {
+    pub(crate) fn open_for(&self) -> Option<u64> {
         (matches!(self.process, Process::Primary { .. }) && self.open.0.applications).then_some(self.open.1)
     }
 
-    pub(super) fn source(&self, node: NodeId) -> Option<Source> {
+    pub(crate) fn source(&self, node: NodeId) -> Option<Source> {
         let disk = self.disk.as_ref().filter(|_| matches!(self.process, Process::Primary { .. }))?;
         Some(Source { node, disk: disk.clone(), epoch: self.open.1, copies: self.open.0.copies.clone() })
     }
 
     /// Begins a commit, unless one waits.
-    pub(super) fn write(&mut self) {
+    pub(crate) fn write(&mut self) {
         if let Some(disk) = self.disk.as_mut().filter(|_| self.waiting.is_none()) {
             let end = disk.log.end();
             disk.log.add(*self.waiting.insert(Position { lsn: end.lsn + 1, ..end }));
@@ -155,7 +158,7 @@ impl Postgres {
     }
 
     /// Takes the positions of the connected copies. Returns a commit that no longer waits.
-    pub(super) fn confirm(&mut self, copies: BTreeMap<NodeId, u64>) -> Option<Position> {
+    pub(crate) fn confirm(&mut self, copies: BTreeMap<NodeId, u64>) -> Option<Position> {
         let (Process::Primary { senders, .. }, Some(disk)) = (&mut self.process, &self.disk) else {
             return None;
         };
@@ -165,7 +168,7 @@ impl Postgres {
     }
 
     /// Receives the log of the primary. Returns how far this copy is, if it is connected.
-    pub(super) fn follow(&mut self, source: Option<&Source>, is_full: bool) -> Option<u64> {
+    pub(crate) fn follow(&mut self, source: Option<&Source>, is_full: bool) -> Option<u64> {
         let (Process::Standby { is_streaming }, Some(disk)) = (&mut self.process, &mut self.disk) else {
             return None;
         };
@@ -180,7 +183,7 @@ impl Postgres {
     }
 
     /// `is_up` tells which servers the relay reaches.
-    pub(super) fn step(
+    pub(crate) fn step(
         &mut self,
         view: &View<'_>,
         source: Option<&Source>,
@@ -213,7 +216,7 @@ impl Postgres {
     }
 
     fn decide(&mut self, view: &View<'_>, is_up: impl Fn(NodeId) -> bool) -> Option<DatabaseSeen> {
-        let View { me, now, state, name, agent, .. } = *view;
+        let View { me, now, state, name, decided, .. } = *view;
         let (spec, record) = (state.site.databases.get(name)?, state.databases.get(name));
         if self.roles.applied != state.applied {
             self.roles = Roles {
@@ -229,12 +232,11 @@ impl Postgres {
             return None;
         }
         let seen = |node: NodeId| {
-            agent.decided.database_peers.get(&node)?.seen.as_ref()?.copies.get(name).filter(|_| is_up(node))
+            decided.database_peers.get(&node)?.seen.as_ref()?.copies.get(name).filter(|_| is_up(node))
         };
         self.peers.retain(|node, _| seen(*node).is_some());
-        self.peers.extend(
-            agent.decided.database_peers.keys().filter_map(|node| Some((*node, seen(*node)?.clone()))),
-        );
+        self.peers
+            .extend(decided.database_peers.keys().filter_map(|node| Some((*node, seen(*node)?.clone()))));
         let step = self.keeper.step(&Facts {
             me,
             now: now.at,
@@ -252,7 +254,7 @@ impl Postgres {
         });
         self.open = (step.access, record.map_or(0, |record| record.epoch));
         self.busy = step.action.map(|action| {
-            let until_ms = now.unix_ms + takes_ms(&action);
+            let until_ms = now.unix_ms + takes_ms(&action, self.copy_ms);
             (action, until_ms)
         });
         Some(step.seen)
@@ -328,11 +330,10 @@ impl Postgres {
 }
 
 impl Source {
-    /// Whether the relays lead this server here.
-    pub(super) fn admits(&self, view: &View<'_>) -> bool {
-        let record = view.state.databases.get(view.name);
+    /// Whether the relays lead a server here that knows this record.
+    pub(crate) fn admits(&self, node: NodeId, record: Option<&Record>) -> bool {
         record.is_some_and(|it| (it.primary, it.epoch) == (self.node, self.epoch))
-            && self.copies.contains(&view.me)
+            && self.copies.contains(&node)
     }
 }
 
@@ -340,10 +341,9 @@ const fn primary(is_checkpointed: bool) -> Process {
     Process::Primary { is_checkpointed, slots: BTreeSet::new(), senders: BTreeMap::new() }
 }
 
-/// For a database of a few GB.
-const fn takes_ms(action: &Action) -> u64 {
+const fn takes_ms(action: &Action, copy_ms: u64) -> u64 {
     match action {
-        Action::Copy { .. } => 300_000,
+        Action::Copy { .. } => copy_ms,
         Action::Rewind => 10_000,
         Action::Start => 1_000,
         Action::Promote(_) | Action::Checkpoint | Action::Stop => 200,

@@ -18,14 +18,14 @@ const DRY_RUN_EVERY_MS: u64 = 300_000;
 
 /// The address records of the site's name.
 #[derive(Debug, Default)]
-pub(super) struct Zone {
+pub(crate) struct Zone {
     epoch: Option<Epoch>,
     /// From when each version is returned, the oldest first.
     versions: VecDeque<(u64, BTreeSet<IpAddr>)>,
 }
 
 #[derive(Debug)]
-pub(super) struct Router {
+pub(crate) struct Router {
     /// The epoch under which this server holds the endpoint, and since when.
     held: Option<(Epoch, u64)>,
     listed: Option<BTreeSet<IpAddr>>,
@@ -34,12 +34,12 @@ pub(super) struct Router {
 }
 
 impl Zone {
-    pub(super) fn ttl_ms() -> u64 {
+    pub(crate) fn ttl_ms() -> u64 {
         u64::from(TTL_S_DEFAULT) * 1_000
     }
 
     /// What resolvers return, each with its weight out of [`Self::ttl_ms`]. The ages of their caches are spread evenly.
-    pub(super) fn cached(&self, now_ms: u64) -> impl Iterator<Item = (u64, &BTreeSet<IpAddr>)> {
+    pub(crate) fn cached(&self, now_ms: u64) -> impl Iterator<Item = (u64, &BTreeSet<IpAddr>)> {
         let mut until_ms = now_ms;
         self.versions.iter().rev().map(move |(from_ms, addresses)| {
             let from_ms = (*from_ms).clamp(now_ms - Self::ttl_ms(), until_ms);
@@ -48,7 +48,7 @@ impl Zone {
     }
 
     /// Whether all resolvers have the latest records.
-    pub(super) fn is_settled(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_settled(&self, now_ms: u64) -> bool {
         self.versions.back().is_none_or(|(from_ms, _)| from_ms + Self::ttl_ms() <= now_ms)
     }
 
@@ -69,13 +69,13 @@ impl Zone {
 }
 
 impl Router {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self { held: None, listed: None, due_ms: 0, told: Told::nothing() }
     }
 
-    pub(super) fn step(&mut self, view: &View<'_>, zone: &mut Zone, events: &mut Vec<Event>) {
-        let (now_ms, listed) = (view.now.unix_ms, &view.agent.decided.forwarding.listed);
-        let epoch = view.agent.decided.serves.values().next().map(|(_, epoch)| *epoch);
+    pub(crate) fn step(&mut self, view: &View<'_>, zone: &mut Zone, events: &mut Vec<Event>) {
+        let (now_ms, listed) = (view.now.unix_ms, &view.decided.forwarding.listed);
+        let epoch = view.decided.serves.values().next().map(|(_, epoch)| *epoch);
         if epoch != self.held.map(|(epoch, _)| epoch) {
             (self.held, self.due_ms) = (epoch.map(|epoch| (epoch, now_ms)), 0);
         }

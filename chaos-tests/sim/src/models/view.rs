@@ -1,39 +1,47 @@
 //! What the models on one server know in a step, and how they report to its core.
 
-use crate::cores::host::Agent;
+use stead_proto::database::Record;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Now;
 use stead_proto::state::State;
+use stead_test_world::server::Decided;
 
 #[derive(Clone, Copy)]
-pub(super) struct View<'a> {
-    pub(super) me: NodeId,
+pub(crate) struct View<'a> {
+    pub(crate) me: NodeId,
     /// The models' timers use the wall clock, which is right on all servers and includes skipped time.
-    pub(super) now: Now,
+    pub(crate) now: Now,
     /// As far as this server has applied the log.
-    pub(super) state: &'a State,
-    pub(super) agent: &'a Agent,
+    pub(crate) state: &'a State,
+    pub(crate) decided: &'a Decided,
     /// That of the service, the certificate, the database and the configuration files.
-    pub(super) name: &'a Name,
-    pub(super) has_token: bool,
-    pub(super) is_full: bool,
+    pub(crate) name: &'a Name,
+    pub(crate) has_token: bool,
+    pub(crate) is_full: bool,
+}
+
+impl View<'_> {
+    /// The database's record, as far as this server knows it.
+    pub(crate) fn record(&self) -> Option<&Record> {
+        self.state.databases.get(self.name)
+    }
 }
 
 /// The last value that a core was told.
 #[derive(Debug)]
-pub(super) struct Told<T>(Option<T>);
+pub(crate) struct Told<T>(Option<T>);
 
 impl<T: Clone + PartialEq> Told<T> {
-    pub(super) const fn nothing() -> Self {
+    pub(crate) const fn nothing() -> Self {
         Self(None)
     }
 
     /// The value, if it differs from the last.
-    pub(super) fn news(&mut self, value: T) -> Option<T> {
+    pub(crate) fn news(&mut self, value: T) -> Option<T> {
         (self.0.as_ref() != Some(&value)).then(|| self.0.insert(value).clone())
     }
 
-    pub(super) const fn last(&self) -> Option<&T> {
+    pub(crate) const fn last(&self) -> Option<&T> {
         self.0.as_ref()
     }
 }
