@@ -9,7 +9,6 @@ use stead_sim::cores::state_growth::live;
 use stead_sim::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
 use stead_sim::mesh::step_log::StepLog;
 use stead_sim::mesh::swarm::Fault;
-use stead_sim::three_weeks::{self, Pace, Summary};
 use stead_test_needs::is_long_run;
 
 const LASTS: Duration = Duration::from_secs(600);
@@ -92,13 +91,4 @@ fn agent_state_is_bounded() {
     assert_eq!(life.violation, None);
     assert!(life.takeovers > 100, "{} takeovers", life.takeovers);
     assert_eq!(life.growing().collect::<Vec<_>>(), []);
-}
-
-/// In the first seed the primary's disk fills up. In the second, a server is compromised while another has a full disk.
-#[test]
-fn three_weeks_of_faults_need_no_operator() {
-    stead_proto::sign::mock::switch_on();
-    let outcomes = [1, 3].map(|seed| three_weeks::play(seed, Pace::Coarse, StepLog::default()));
-    assert!(Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
-    assert!(outcomes.iter().all(|it| it.rebuilds >= 3 && it.writes > 1_000), "{outcomes:#?}");
 }

@@ -61,6 +61,22 @@ marks! {
     Quarantined,
     /// A server that was restored from an old image rejoined.
     Rejoined,
+    /// A holder could not point its domain to itself.
+    RoutingFailed,
+    /// The incident about that was closed, because visitors reach the holder again.
+    RoutingRecovered,
+    /// A forwarder was reported as unable to reach a peer.
+    ForwarderUnreachable,
+    /// A server that has just become healthy diverted a part of its visitors to the others.
+    SlowStart,
+    /// A copy of a database replaced the primary.
+    DatabaseTakenOver,
+    /// A primary that had restarted was promoted again.
+    DatabaseResumed,
+    /// A primary stopped to hand over to another server.
+    DatabaseSwitchedOver,
+    /// A copy with commits that the primary lacks was rewound.
+    CopyRewound,
 }
 
 #[cfg(feature = "weaken")]

@@ -8,6 +8,7 @@ use super::local::{Action, Data, Marker, Server, Standby};
 use super::record::{Change, Position, Record};
 use super::seen::{DatabaseSeen, Problem, Stage};
 use super::turn::Turn;
+use crate::marks::Mark;
 use crate::rules::Rule;
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
@@ -76,6 +77,7 @@ impl Following {
         let has_diverged = is_on_earlier_timeline && is_told.unwrap_or(stuck_for >= REWIND_AFTER);
         if has_diverged && self.rewound_in != Some(record.epoch) {
             if turn.act(Action::Rewind) {
+                Mark::CopyRewound.hit();
                 (self.rewound_in, turn.change, turn.step.seen.stage) =
                     (Some(record.epoch), None, Stage::Rewinding);
             }

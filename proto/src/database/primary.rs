@@ -6,6 +6,7 @@ use super::record::{Change, Position, Record};
 use super::seen::Stage;
 use super::turn::Turn;
 use crate::id::NodeId;
+use crate::marks::Mark;
 use crate::rules::Rule;
 use crate::site::database::{Alone, Engine};
 use crate::time::{Instant, Span};
@@ -271,6 +272,7 @@ impl Term {
         } else if !self.is_leaving {
             self.is_leaving = turn.act(Action::Checkpoint);
         } else if turn.act(Action::Stop) {
+            Mark::DatabaseSwitchedOver.hit();
             (turn.step.access.applications, turn.step.seen.stage) = (false, Stage::Switching);
             turn.step.access.keeps_sessions = true;
         }

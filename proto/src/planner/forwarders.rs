@@ -5,6 +5,7 @@ use crate::id::NodeId;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
+use crate::marks::Mark;
 use crate::state::State;
 use crate::text::bounded_text;
 
@@ -18,6 +19,7 @@ pub(super) fn current(
         Some(why) => IncidentText::ForwarderFails { node, why: bounded_text(why) },
         None => {
             let peer = *own.unreachable.first()?;
+            Mark::ForwarderUnreachable.hit();
             IncidentText::ForwarderUnreachable {
                 node,
                 peer: state.name_of(peer),

@@ -5,6 +5,7 @@ use crate::id::Name;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
+use crate::marks::Mark;
 use crate::report::Report;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::Driver;
@@ -25,7 +26,10 @@ pub(super) fn failures(
             let (host, node, why) =
                 (host(state, &seen.endpoint)?, state.name_of(report.from), bounded_text(why));
             let incident_text = match seen.epoch {
-                Some(_) => IncidentText::RoutingFailed { host, node, why },
+                Some(_) => {
+                    Mark::RoutingFailed.hit();
+                    IncidentText::RoutingFailed { host, node, why }
+                }
                 None => IncidentText::RoutingUnready { host, node, why },
             };
             Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), incident_text))
@@ -39,7 +43,10 @@ pub(super) fn ending(state: &State, inventory: &Inventory, endpoint: &Name) -> O
     let is_shown = |(_, seen): (&Report, &RoutingSeen)| {
         seen.endpoint == *endpoint && matches!(seen.progress, Progress::Active { .. })
     };
-    routing_reports(inventory).any(is_shown).then_some(IncidentText::RoutingWorks { host })
+    routing_reports(inventory).any(is_shown).then(|| {
+        Mark::RoutingRecovered.hit();
+        IncidentText::RoutingWorks { host }
+    })
 }
 
 fn routing_reports(inventory: &Inventory) -> impl Iterator<Item = (&Report, &RoutingSeen)> {

@@ -11,6 +11,7 @@ use crate::evidence;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
+use crate::marks::Mark;
 use crate::reason::{Reason, Refusal};
 use crate::report::Report;
 use crate::roster::{Member, Operator, Standing};
@@ -108,8 +109,14 @@ impl State {
         let line = match self.databases.insert(name.clone(), next).map(|before| before.primary) {
             None => IncidentText::DatabaseAdopted { node },
             Some(_) if !is_promotion => return Ok(Outcome::Done),
-            Some(before) if before == by => IncidentText::DatabaseResumed { node },
-            Some(before) => IncidentText::DatabaseMoved { from: self.name_of(before), to: node },
+            Some(before) if before == by => {
+                Mark::DatabaseResumed.hit();
+                IncidentText::DatabaseResumed { node }
+            }
+            Some(before) => {
+                Mark::DatabaseTakenOver.hit();
+                IncidentText::DatabaseMoved { from: self.name_of(before), to: node }
+            }
         };
         self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
         Ok(Outcome::Done)

@@ -1,7 +1,7 @@
 //! Delivers events to the cores and executes their effects.
 
 use super::host::Agent;
-use super::recovery::shop;
+use super::site::shop;
 use super::world::World;
 use crate::mesh::fixtures;
 use crate::mesh::fixtures::{web, www};

@@ -3,7 +3,7 @@
 //!
 //! Everything below a core is a model: consensus is a few reachability rules ([`consensus`]), disks are
 //! reliable, and network and faults are those of `vopr`. So this search finds only bugs in the cores'
-//! decisions.
+//! decisions, and in those of the databases' keepers. Each run draws its [`features`].
 //!
 //! ```text
 //! plan from seed ─▶ faults and commands ─▶ hostile servers are isolated ─▶ a majority heals ─▶ all heal ─▶ stable
@@ -11,14 +11,18 @@
 //! ```
 
 pub mod agents;
+mod companions;
 pub mod consensus;
 pub mod false_accusations;
 pub mod faults;
+pub mod features;
 pub mod host;
 pub mod invariants;
 pub mod network;
 pub mod recovery;
 mod second_machine;
+mod serving;
+mod site;
 pub mod state_growth;
 mod surroundings;
 pub mod world;

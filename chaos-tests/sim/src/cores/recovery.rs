@@ -5,15 +5,13 @@ use super::world::{SimEvent, Trouble, World, encoded};
 use crate::mesh::fixtures::{operator, www};
 use crate::mesh::swarm::{Fault, HostFault, Stop};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
 use stead_proto::command::Command;
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::order::{Act, Order};
 use stead_proto::plan::Plan;
 use stead_proto::roster::Standing;
 use stead_proto::sign::{SecretKey, Signed};
-use stead_proto::site::EndpointSpec;
 
 const MS: u64 = 1_000_000;
 /// The recovery timeout, as in `vopr`.
@@ -23,14 +21,12 @@ const SETTLES: u64 = 60_000 * MS;
 /// The mesh must then be stable for this long.
 const RESTS: u64 = 60_000 * MS;
 const POLL_EVERY: u64 = 500 * MS;
-/// The possible endpoint addresses.
-const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(192, 0, 2, 11)];
 /// The number of commands that must commit after recovery.
 const FRESH_ORDERS: u32 = 3;
 
 impl World {
     /// Repairs all faults and checks in turn: hostile servers are isolated, a majority works alone, all nodes
-    /// work, and nothing moves.
+    /// work, nothing moves, visitors find the holder, and the database takes commits.
     pub fn heal(&mut self) {
         self.repair_all();
         self.until("convicts", |world| match world.hostile() {
@@ -74,6 +70,14 @@ impl World {
         self.repair_all();
         self.recover(&nodes);
         self.rest();
+        self.until("routes_visitors", |world| world.routes_visitors());
+        let before = self.companions.writes;
+        self.until("writes_again", |world| {
+            let works = world.companions.writes > before || !world.must_write();
+            works
+                .then_some(())
+                .ok_or_else(|| format!("no commit is acknowledged: {:?}", world.state.databases))
+        });
     }
 
     /// Removes isolated servers permanently.
@@ -193,6 +197,10 @@ impl World {
         }
         let pause = self.rng.between(1, self.plan.orders_ms);
         self.after(pause * MS, SimEvent::Order);
+        if let Some(act) = self.add_features() {
+            self.order(act);
+            return;
+        }
         let members: Vec<NodeId> = self.state.members.keys().copied().collect();
         let node = self.rng.pick(&members);
         let act = match self.rng.below(5) {
@@ -202,24 +210,6 @@ impl World {
             _ => Act::Move { endpoint: www(), to: node },
         };
         self.order(act);
-    }
-
-    /// Changes lease and policy, and reassigns the two addresses, possibly from one endpoint to the other.
-    fn another_site(&mut self) -> Act {
-        let (mut site, mut addresses) = (self.state.site.clone(), ADDRESSES);
-        self.rng.shuffle(&mut addresses);
-        let [address, other] = addresses.map(IpAddr::from);
-        let lease_ms = self.rng.pick(&[self.plan.lease_ms, 3_000]);
-        site.charter.demote_after_ms = self.rng.pick(&[600_000, 10_000]);
-        site.charter.voters_min = self.rng.pick(&[3, 2]);
-        if let Some(spec) = site.endpoints.remove(&www()) {
-            site.endpoints.clear();
-            if self.rng.chance(300_000) {
-                site.endpoints.insert(shop(), EndpointSpec { address: other, lease_ms, ..spec.clone() });
-            }
-            site.endpoints.insert(www(), EndpointSpec { address, lease_ms, ..spec });
-        }
-        Act::Apply { base: self.state.site_version, site: Box::new(site), text: String::new() }
     }
 
     /// Submits a command through a random node. Returns whether it was committed.
@@ -252,9 +242,4 @@ impl World {
         let order = Order { serial: 1_800_000_000_000_000 + self.now / 1_000, act };
         key.sign(self.state.cluster, &order).expect("the command fits into a frame")
     }
-}
-
-/// The optional second endpoint.
-pub(super) fn shop() -> Name {
-    "shop".parse().expect("the name is valid")
 }

@@ -3,6 +3,8 @@
 //! **Invariant.** The seed determines everything. Events are ordered by time and sequence number, timers by
 //! node.
 
+use super::companions::Companions;
+use super::features::Features;
 use super::host::Host;
 use super::invariants::Checker;
 use crate::lease_search::host::Clock;
@@ -28,6 +30,8 @@ const MS: u64 = 1_000_000;
 #[derive(Debug)]
 pub struct World {
     pub plan: Plan,
+    pub features: Features,
+    pub(super) companions: Companions,
     /// True time, in ns.
     pub now: u64,
     pub hosts: BTreeMap<NodeId, Host>,
@@ -113,6 +117,8 @@ pub enum SimEvent {
     Proposal(Leadership, u64, Box<Command>),
     /// A membership change completes its round trip.
     Members(Leadership, BTreeSet<NodeId>, BTreeSet<NodeId>),
+    /// The models beside the cores take a step.
+    Companions,
     /// The next fault is due.
     Strike,
     /// A fault may end.
@@ -130,7 +136,7 @@ pub enum SimEvent {
 }
 
 impl World {
-    /// Draws a plan and starts all agents.
+    /// Draws a plan and a site, and starts all agents.
     #[must_use]
     pub fn new(seed: u64, step_log: StepLog) -> Self {
         let rng = &mut Rng::new(seed);
@@ -138,6 +144,11 @@ impl World {
         let mut world = Self::found(&genesis(&plan), plan, rng, step_log);
         for id in world.hosts.keys().copied().collect::<Vec<_>>() {
             world.start(id);
+        }
+        world.features = Features::draw(rng);
+        world.checker.log_step(|| format!("{:?}", world.features));
+        if world.features != Features::default() {
+            world.step_companions();
         }
         world
     }
@@ -152,6 +163,8 @@ impl World {
         };
         let hosts = (1..).map(NodeId).zip(&plan.rates).map(host).collect();
         let world = Self {
+            features: Features::default(),
+            companions: Companions::default(),
             now: 0,
             hosts,
             spares: BTreeMap::new(),
@@ -242,6 +255,7 @@ impl World {
                 self.after(0, SimEvent::Inner { node, life, event: Event::Proposed { ticket, done } });
             }
             SimEvent::Members(leadership, voters, learners) => self.follow(leadership, voters, learners),
+            SimEvent::Companions => self.step_companions(),
             SimEvent::Strike => self.inject(),
             SimEvent::Over(trouble) => self.pass(trouble),
             SimEvent::Order => self.submit_random_command(),

@@ -131,6 +131,19 @@ impl Postgres {
         *self = Self { disk: self.disk.take(), keeper, ..Self::empty(self.copy_ms, rng) };
     }
 
+    /// The system starts a database that no keeper has marked yet.
+    pub(crate) fn start_if_unmanaged(&mut self) {
+        if self.disk.as_ref().is_some_and(|disk| disk.marker.is_none() && !disk.starts_read_only) {
+            self.process = primary(true);
+        }
+    }
+
+    /// After the agent alone has restarted. The database and the relay go on.
+    pub(crate) fn restart_keeper(&mut self, rng: &mut Rng) {
+        self.keeper = Keeper::new(rng.bits(), self.keeper.confirmed(), Rules::SOUND);
+        (self.busy, self.told, self.roles) = (None, Told::nothing(), Roles::default());
+    }
+
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
         self.busy.as_ref().map(|(_, until_ms)| *until_ms)
     }

@@ -47,6 +47,11 @@ impl Zone {
         })
     }
 
+    /// The addresses that were written last.
+    pub(crate) fn latest(&self) -> Option<&BTreeSet<IpAddr>> {
+        self.versions.back().map(|(_, addresses)| addresses)
+    }
+
     /// Whether all resolvers have the latest records.
     pub(crate) fn is_settled(&self, now_ms: u64) -> bool {
         self.versions.back().is_none_or(|(from_ms, _)| from_ms + Self::ttl_ms() <= now_ms)

@@ -10,6 +10,7 @@ use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Rou
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::{ADDRESSES_MAX, PATIENCE};
 use crate::liveness::Row;
+use crate::marks::Mark;
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase};
 use crate::report::Report;
@@ -257,7 +258,11 @@ impl Mesh {
             // No other server is known to be better.
             Some(_) if most == 0 => (Admission::Open, 0),
             None | Some(0) => (Admission::Draining, 100),
-            Some(own) => (Admission::Open, most - own),
+            Some(own) if own == most => (Admission::Open, 0),
+            Some(own) => {
+                Mark::SlowStart.hit();
+                (Admission::Open, most - own)
+            }
         }
     }
 
