@@ -8,6 +8,7 @@ pub mod forged_raft;
 pub mod lease_search;
 pub mod mesh;
 mod models;
+pub mod planted;
 pub mod releases;
 pub mod rng;
 pub mod tally;

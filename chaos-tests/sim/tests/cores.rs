@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 use stead_proto::marks::Mark;
+use stead_sim::cores::coverage::cover;
 use stead_sim::cores::state_growth::live;
 use stead_sim::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
 use stead_sim::mesh::step_log::StepLog;
-use stead_sim::mesh::swarm::Fault;
 use stead_test_needs::is_long_run;
 
 const LASTS: Duration = Duration::from_secs(600);
@@ -29,13 +29,6 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
 
     // Check that the runs covered the hard cases.
     let sum = &found.sum;
-    let never = found.never_injected(Fault::applies_to_cores);
-    assert!(never.is_empty(), "{never:?}");
-    // trials.rs covers `BlamedNetwork`, and the next tests cover the others.
-    let elsewhere = [Mark::BlamedNetwork, Mark::Rejoined, Mark::KeptForRestart];
-    let turns = Mark::ALL.iter().filter(|mark| !elsewhere.contains(mark));
-    let never: Vec<_> = turns.filter(|mark| mark.hits() == 0).collect();
-    assert!(never.is_empty(), "coverage marks never hit: {never:?}");
     let figures = [
         ("cluster-hours", sum.simulated_ms / 3_600_000, 100),
         ("link faults", sum.link_faults, 30_000),
@@ -47,6 +40,13 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
     for (what, count, least) in figures {
         assert!(count >= least, "{count} {what}");
     }
+}
+
+#[test]
+fn the_runs_inject_every_fault_and_reach_every_coverage_mark() {
+    stead_proto::sign::mock::switch_on();
+    let seeds = cover(|_, _| ());
+    assert!(seeds.is_ok(), "{seeds:?}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! A short test of the isolation quorum with lying nodes. The full one is `cargo sim trials`.
 
 use stead_proto::isolation::Rules;
-use stead_proto::isolation::rules::Rule;
 use stead_proto::marks::Mark;
 use stead_proto::sign::mock;
+use stead_sim::planted::{ISOLATION, find_failed_trial};
 use stead_sim::trials::{Found, search};
 
 const SEED: u64 = 1;
@@ -22,28 +22,10 @@ fn the_hostile_are_isolated_and_the_honest_are_not() {
     assert!(Mark::BlamedNetwork.hits() > 0, "half of a mesh never looked hostile at once");
 }
 
-fn matters(rule: Rule) {
-    let mut found = all(400, Rules::SOUND.without(rule));
-    assert!(found.any(|found| found.failure.is_some()), "{rule:?} is disabled, but no trial failed");
-}
-
 #[test]
 fn every_rule_against_abuse_is_needed() {
-    let rules = [
-        Rule::Threshold,
-        Rule::Conclusive,
-        Rule::Void,
-        Rule::Spread,
-        Rule::Look,
-        Rule::Abstain,
-        Rule::Rebuttal,
-        Rule::Group,
-        Rule::Strikes,
-        Rule::One,
-    ];
-    std::thread::scope(|all| {
-        for rule in rules {
-            all.spawn(move || matters(rule));
-        }
-    });
+    mock::switch_on();
+    for (rule, _) in ISOLATION {
+        assert!(find_failed_trial(rule).is_some(), "{rule:?} is disabled, but no trial failed");
+    }
 }

@@ -1,59 +1,54 @@
-//! Planted bugs, and the search that must find each. They show that the searches are able to fail.
+//! Planted bugs, and the search that must find each. [`stead_sim::planted`] explains the kept seeds.
 
 use std::path::Path;
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
-use rustix::time::{ClockId, clock_gettime};
-use stead_proto::rules::{Rule, Rules};
+use stead_proto::rules::Rule;
+use stead_sim::mesh::outcome::Printed;
+use stead_sim::planted;
 
-use crate::agents::flaw::Flaw;
-use stead_sim::cores;
-use stead_sim::lease_search::oracle::Checks;
-use stead_sim::lease_search::{self, Search};
-use stead_sim::mesh::fleet::Fleet;
-use stead_sim::trials;
-
-/// Schedules, trials of each size, and runs, after which a search gives up.
-const SCHEDULES: u64 = 20_000;
-const TRIALS: u64 = 400;
+/// Runs after which a search gives up.
 const RUNS: u64 = 24;
 const CORE_RUNS: u64 = 300;
 /// How long the faults of one run go on, in virtual minutes.
-const RUN_MINUTES: u64 = 10;
+const RUN_MINUTES: &str = "10";
+
+/// The bugs that need a whole mesh.
+const IN_MESHES: [(Bug, u64); 13] = [
+    (Bug::Mesh("ack-before-sync"), 2),
+    (Bug::Mesh("vote-not-kept"), 2),
+    (Bug::Mesh("wall-clock-lease"), 1),
+    (Bug::Mesh("gate-too-late"), 2),
+    (Bug::Mesh("gate-not-shut"), 1),
+    (Bug::Mesh("snapshot-not-kept"), 2_294),
+    (Bug::OldImage("no-recall"), 1),
+    (Bug::Mesh("no-contradiction"), 1_385),
+    (Bug::Mesh("no-leap-limit"), 94),
+    (Bug::Mesh("no-certificate"), 94),
+    (Bug::Core("no-charter"), 7),
+    (Bug::Core("no-neglect"), 312),
+    (Bug::Core("no-copy"), 10_540),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A rule of the lease is off; `lease_search` has to find two holders.
     Lease(Rule),
     /// A rule of the isolation quorum is off; a trial must fail.
-    Tribunal(Rule),
-    /// A [`Flaw`] in the agent or its environment, by name; `vopr` must find it.
+    Isolation(Rule),
+    /// A [`crate::agents::flaw::Flaw`] in the agent or its environment, by name; `vopr` must find it.
     Mesh(&'static str),
+    /// The same, with the fixed schedule of `vopr --old-image`.
+    OldImage(&'static str),
     /// A rule of the core is off, and `vopr` is too slow for the runs needed; `cores` must find it.
     Core(&'static str),
 }
 
-/// The result of searching for one bug.
-#[derive(Clone, Copy, Debug)]
-pub struct SearchResult {
-    pub found: bool,
-    pub cpu: Duration,
-}
-
-#[must_use]
-pub fn all() -> Vec<Bug> {
-    use Rule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
-    use Rule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait, P15};
-    let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait, P15].map(Bug::Lease);
-    let tribunal = [Threshold, Conclusive, Void, Spread, Look, Abstain, Rebuttal, Group, Strikes, One]
-        .map(Bug::Tribunal);
-    let mesh = Flaw::ALL.map(|(_, name)| Bug::Mesh(name));
-    lease
-        .into_iter()
-        .chain(tribunal)
-        .chain(mesh)
-        .chain(cores::FLAWS.map(|(name, _)| Bug::Core(name)))
-        .collect()
+/// Every bug, with its kept seed.
+pub fn all() -> impl Iterator<Item = (Bug, u64)> {
+    let lease = planted::LEASE.map(|(rule, seed)| (Bug::Lease(rule), seed));
+    let isolation = planted::ISOLATION.map(|(rule, seed)| (Bug::Isolation(rule), seed));
+    lease.into_iter().chain(isolation).chain(IN_MESHES)
 }
 
 impl Bug {
@@ -62,55 +57,50 @@ impl Bug {
     pub fn what(self) -> (String, &'static str) {
         match self {
             Self::Lease(rule) => (format!("lease without {rule:?}"), "lease_search"),
-            Self::Tribunal(rule) => (format!("tribunal without {rule:?}"), "trials"),
+            Self::Isolation(rule) => (format!("isolation without {rule:?}"), "trials"),
             Self::Mesh(name) => (name.replace('-', " "), "vopr"),
+            Self::OldImage(name) => (name.replace('-', " "), "vopr --old-image"),
             Self::Core(name) => (name.replace('-', " "), "cores"),
         }
     }
 
-    /// Searches for the bug. `program` is that of this package.
-    pub fn hunt(self, program: &Path) -> std::io::Result<SearchResult> {
-        let begun = cpu();
+    /// The seed that finds the bug, which is `kept` if that still does. `program` is that of this package.
+    #[must_use]
+    pub fn hunt(self, kept: u64, program: &Path) -> Option<u64> {
+        let search = |simulation: &[&str], flaw, runs| {
+            planted::find(kept, 1..=runs, |seed| fails(program, simulation, flaw, seed))
+        };
         match self {
-            Self::Lease(rule) => {
-                let rules = Rules::SOUND.without(rule);
-                let search = Search { schedules: SCHEDULES, seed: 1, rules, checks: Checks::TwoHolders };
-                let found = lease_search::search(&search, |_| ()).failure.is_some();
-                Ok(SearchResult { found, cpu: cpu().saturating_sub(begun) })
-            }
-            Self::Tribunal(rule) => {
-                let rules = Rules::SOUND.without(rule);
-                let found =
-                    [5, 3, 7, 4].into_iter().any(|n| trials::search(TRIALS, 1, n, rules).failure.is_some());
-                Ok(SearchResult { found, cpu: cpu().saturating_sub(begun) })
-            }
-            Self::Mesh(name) => play(program, "vopr", name, RUNS),
-            Self::Core(name) => play(program, "cores", name, CORE_RUNS),
+            Self::Lease(rule) => planted::find_two_holders(rule),
+            Self::Isolation(rule) => planted::find_failed_trial(rule),
+            Self::Mesh(flaw) => search(&["vopr", "--minutes", RUN_MINUTES], flaw, RUNS),
+            Self::OldImage(flaw) => search(&["vopr", "--old-image"], flaw, 0),
+            Self::Core(flaw) => search(&["cores", "--minutes", RUN_MINUTES], flaw, CORE_RUNS),
         }
     }
 }
 
-/// Runs consecutive seeds with this bug until one fails.
-fn play(program: &Path, simulation: &'static str, flaw: &str, runs: u64) -> std::io::Result<SearchResult> {
-    let mut fleet = Fleet {
-        program: program.into(),
-        simulation,
-        seed: 0,
-        seeds: 1,
-        minutes: RUN_MINUTES,
-        flaw: Some(flaw.into()),
-        within: Duration::MAX,
-    };
-    let (mut cpu_ms, mut found) = (0, false);
-    while !found && fleet.seed < runs {
-        fleet.seed += 1;
-        let run = fleet.play(|_| ())?;
-        cpu_ms += run.cpu_ms;
-        found = !run.failures.is_empty();
+/// Whether a run with this bug breaks an invariant, or an assertion of the product.
+fn fails(program: &Path, simulation: &[&str], flaw: &str, seed: u64) -> bool {
+    let mut command = Command::new(program);
+    command.args(simulation).args(["--flaw", flaw, "--seed", &seed.to_string()]).stdin(Stdio::null());
+    let output = command.output().expect("the program of this package starts");
+    match serde_json::from_slice::<Printed>(&output.stdout) {
+        Ok(printed) => printed.outcome.violation.is_some(),
+        Err(_) => String::from_utf8_lossy(&output.stderr).contains("panicked"),
     }
-    Ok(SearchResult { found, cpu: Duration::from_millis(cpu_ms) })
 }
 
-fn cpu() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agents::flaw::Flaw;
+
+    #[test]
+    fn every_flaw_that_can_be_planted_is_searched_for() {
+        let flaws =
+            Flaw::ALL.map(|(_, name)| name).into_iter().chain(stead_sim::cores::FLAWS.map(|(name, _)| name));
+        let labels: Vec<String> = flaws.map(|name| name.replace('-', " ")).collect();
+        assert_eq!(labels, IN_MESHES.map(|(bug, _)| bug.what().0));
+    }
 }

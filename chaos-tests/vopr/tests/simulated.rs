@@ -51,8 +51,9 @@ fn only_the_rollback_check_keeps_a_restored_server_from_losing_acknowledged_comm
 /// The lease rules and the isolation rules have their own tests.
 #[test]
 fn known_bugs_are_found() {
-    let wanted = |bug: &Bug| matches!(bug, Bug::Core(..)) || is_long_run() && matches!(bug, Bug::Mesh(..));
-    let is_missed = |bug: &Bug| !bug.hunt(Path::new(PROGRAM)).unwrap().found;
-    let missed: Vec<Bug> = all().into_iter().filter(wanted).filter(is_missed).collect();
-    assert_eq!(missed, []);
+    for (bug, kept) in all().filter(|(bug, _)| !matches!(bug, Bug::Lease(_) | Bug::Isolation(_))) {
+        let found = bug.hunt(kept, Path::new(PROGRAM));
+        println!("{bug:?}: kept seed {kept}, found by {found:?}");
+        assert!(found.is_some(), "{bug:?} is planted, but no run failed");
+    }
 }

@@ -1,7 +1,7 @@
 //! Simulates the protocol cores of many meshes in virtual time. Prints the command that repeats a failure.
 
 use crate::cores::state_growth::live;
-use crate::cores::{FLAWS, Search, play, search};
+use crate::cores::{FLAWS, Search, coverage, play, search};
 use crate::mesh::step_log::StepLog;
 use crate::tally::Row;
 use anyhow::{bail, ensure};
@@ -39,6 +39,9 @@ pub struct Arguments {
     /// Simulate this many days without agent restarts, and print how the agents' state grows.
     #[arg(long, conflicts_with_all = ["seeds", "minutes", "tell_from", "ledger"])]
     days: Option<u64>,
+    /// Run seeds until every fault was injected and every coverage mark reached, and print which seeds that takes.
+    #[arg(long, exclusive = true)]
+    cover: bool,
     /// Print the totals as JSON.
     #[arg(long)]
     json: bool,
@@ -48,10 +51,14 @@ pub struct Arguments {
 }
 
 pub fn main(arguments: Arguments) -> anyhow::Result<()> {
-    let Arguments { seed, seeds, minutes, within, flaw, tell_from, days, json, ledger } = arguments;
+    let Arguments { seed, seeds, minutes, within, flaw, tell_from, days, cover, json, ledger } = arguments;
     stead_proto::sign::mock::switch_on();
     for (_, rule) in FLAWS.into_iter().filter(|(name, _)| flaw.as_deref() == Some(name)) {
         rule.switch_off();
+    }
+    if cover {
+        let seeds = coverage::cover(|seed, covered| drop(writeln!(stdout(), "{seed}: {covered:?}")));
+        return Ok(writeln!(stdout(), "keep these seeds: {:?}", seeds.map_err(anyhow::Error::msg)?)?);
     }
     if let Some(days) = days {
         return live_for(seed, days, json);

@@ -13,6 +13,7 @@
 pub mod agents;
 mod companions;
 pub mod consensus;
+pub mod coverage;
 pub mod false_accusations;
 pub mod faults;
 pub mod features;

@@ -13,7 +13,7 @@ use stead_sim::commands::cores;
 #[command(bin_name = "cargo sim")]
 enum Command {
     Vopr(search::Arguments),
-    /// Plant each known bug in turn, and print how long the search for it took.
+    /// Plant each known bug in turn, and print the seed that finds it.
     #[command(name = "known_bugs", alias = "known-bugs")]
     KnownBugs,
     // A planted bug switches a rule off for a whole process, so `known_bugs` starts this program for each run.
