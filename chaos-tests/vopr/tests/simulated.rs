@@ -9,6 +9,7 @@ use std::time::Duration;
 use stead_sim::mesh::fleet::Fleet;
 use stead_sim::mesh::outcome::Printed;
 use stead_sim::mesh::swarm::Fault;
+use stead_test_attribute::needs;
 use stead_test_needs::is_long_run;
 use stead_vopr::known_bugs::{Bug, all};
 
@@ -34,6 +35,14 @@ fn a_mesh_keeps_its_promises_whatever_goes_wrong_and_works_again_afterwards() {
     assert!(found.failures.is_empty(), "{:?}", found.failures);
     let never = found.never_injected(Fault::applies_to_vopr);
     assert!(never.is_empty() || !is_long_run(), "{never:?}");
+}
+
+/// This run fails in its 18th minute if a node without a vote does not count itself in the rollback check. Any change of the
+/// protocol can take a run elsewhere, so `proto/tests/mesh/roster.rs` has that case as a fixed schedule too.
+#[needs(release_tier)]
+#[test]
+fn a_server_is_replaced_although_the_newest_voter_has_missed_its_promotion() {
+    assert_eq!(fleet(43_824_231, 1, 18).play(|_| ()).unwrap().failures, []);
 }
 
 #[test]

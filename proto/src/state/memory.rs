@@ -201,10 +201,11 @@ impl RollbackCheck {
                 RollbackStatus::Waiting
             };
         }
-        let (half, votes) = (voters.len() / 2, voters.contains(&me));
         if !self.may_be_copy || others().next().is_none() {
             let answered = others().filter(|voter| self.answered.contains_key(voter)).count();
-            let is_enough = answered + usize::from(votes) > half;
+            // A node counts itself even if it knows of no vote. It may have got one in an entry that it can receive only after it has
+            // joined, and the mesh may need that vote. These answers still include one of the peers that would have admitted a copy.
+            let is_enough = 2 * (answered + 1) > others().count() + 1;
             return if is_enough { RollbackStatus::Complete } else { RollbackStatus::Waiting };
         }
         if steady().filter(|contact| contact.knows).count() >= needed {
@@ -303,6 +304,28 @@ mod tests {
         assert_eq!(check.judge(NOW, NodeId(1), &five), RollbackStatus::Waiting);
         check.answer(NOW, NodeId(3), Some(OWN));
         assert_eq!(check.judge(NOW, NodeId(1), &five), RollbackStatus::Complete);
+    }
+
+    #[test]
+    fn a_node_without_a_vote_needs_as_many_answers_as_if_it_had_one() {
+        let me = NodeId(20);
+        for others in 1..=8 {
+            let without: BTreeSet<_> = (1..=others).map(NodeId).collect();
+            let needed = |voters: &BTreeSet<NodeId>| {
+                let mut check = RollbackCheck::new(OWN, 6, false);
+                let unanswered = without.iter().take_while(|voter| {
+                    let waits = check.judge(NOW, me, voters) == RollbackStatus::Waiting;
+                    check.answer(NOW, **voter, Some(OWN));
+                    waits
+                });
+                unanswered.count()
+            };
+            assert_eq!(needed(&without), needed(&(&without | &[me].into())), "{others} voters");
+            assert!(
+                needed(&without) + one_of_each_majority(me, &without) > without.len(),
+                "a copy could go unnoticed"
+            );
+        }
     }
 
     /// Milliseconds until a copy among `of` voters joins, if `answering` peers answer every 200 ms except

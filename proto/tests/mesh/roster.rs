@@ -252,6 +252,34 @@ fn a_node_with_a_seed_joins_a_mesh_without_founding_members() {
     until_voters(&mut world, &[2, 3, 4], PROMOTED_WITHIN_MS);
 }
 
+/// It and the remaining voter are a majority, but it learns that only from the log, which it gets only after it has joined.
+#[test]
+fn a_node_that_missed_its_promotion_joins_again_although_one_of_the_two_old_voters_is_lost() {
+    let absences: [fn(&mut World, NodeId); 2] = [
+        |world, node| world.boot(node),
+        |world, node| {
+            world.isolate(node, true);
+            world.run_ms(8_000);
+            assert!(!world.nodes[&node].decided.joined, "a node that is alone withdraws");
+            world.isolate(node, false);
+        },
+    ];
+    for absence in absences {
+        let (mut world, _) = settled(2);
+        let (lost, new) = (NodeId(2), NodeId(3));
+        admitted(&mut world, member(3));
+        world.run_ms(20_000);
+        world.lagging.insert(new);
+        until_voters(&mut world, &[1, 2, 3], PROMOTED_WITHIN_MS);
+        assert_eq!(world.state_at(world.nodes[&new].applied).config.voters, ids(&[1, 2]));
+
+        world.crash(lost);
+        absence(&mut world, new);
+        world.run_ms(5_000);
+        assert!(world.nodes[&new].decided.joined, "{:#?}", world.explain());
+    }
+}
+
 #[test]
 fn a_removed_holder_is_replaced_and_leaves_all_plans() {
     let (mut world, holder) = settled(4);
