@@ -1,4 +1,4 @@
-//! Simulates the protocol cores for 2 virtual hours, or 100 with `STEAD_TEST_LONG=1`. For more, run
+//! Simulates the protocol cores for a few virtual hours, or 100 with `STEAD_TEST_LONG=1`. For more, run
 //! `cargo sim cores --seeds 10000`.
 
 #![allow(clippy::panic, reason = "a test fails by panicking")]
@@ -9,6 +9,7 @@ use stead_sim::cores::coverage::cover;
 use stead_sim::cores::state_growth::live;
 use stead_sim::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
 use stead_sim::mesh::step_log::StepLog;
+use stead_test_attribute::needs;
 use stead_test_needs::is_long_run;
 
 const LASTS: Duration = Duration::from_secs(600);
@@ -18,7 +19,7 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
     stead_proto::sign::mock::switch_on();
     // A time limit that is reached would make the result depend on the machine.
     let within = Duration::from_secs(3_600);
-    let seeds = if is_long_run() { 500 } else { 12 };
+    let seeds = if is_long_run() { 500 } else { 2 };
     let found =
         search(&Search { seed: 1, seeds, lasts: LASTS, within }, |_| ()).expect("the search can start");
     println!("{found:#?}");
@@ -52,7 +53,7 @@ fn the_runs_inject_every_fault_and_reach_every_coverage_mark() {
 #[test]
 fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
     stead_proto::sign::mock::switch_on();
-    let seeds = if is_long_run() { 60 } else { 6 };
+    let seeds = if is_long_run() { 60 } else { 3 };
     let mut set_back = 0;
     for seed in 1..=seeds {
         let outcome = run_with_rollbacks(seed, LASTS).outcome;
@@ -66,7 +67,7 @@ fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
 #[test]
 fn restarts_that_keep_their_leases_never_make_two_holders() {
     stead_proto::sign::mock::switch_on();
-    let seeds = if is_long_run() { 24 } else { 6 };
+    let seeds = if is_long_run() { 24 } else { 3 };
     for seed in 1..=seeds {
         assert_eq!(run_with_restarts(seed, LASTS).outcome.violation, None, "seed {seed}");
     }
@@ -77,12 +78,14 @@ fn restarts_that_keep_their_leases_never_make_two_holders() {
 #[test]
 fn a_run_follows_from_its_seed_alone() {
     stead_proto::sign::mock::switch_on();
-    let [once, again, other] = [7, 7, 8].map(|seed| play(seed, LASTS, StepLog::default()).outcome);
+    let lasts = if is_long_run() { LASTS } else { LASTS / 5 };
+    let [once, again, other] = [7, 7, 8].map(|seed| play(seed, lasts, StepLog::default()).outcome);
     assert_eq!(once, again);
     assert_ne!(once.trace, other.trace);
 }
 
 /// These hours contain as many faults as two normal days.
+#[needs(release_tier)]
 #[test]
 fn agent_state_is_bounded() {
     stead_proto::sign::mock::switch_on();

@@ -3,11 +3,13 @@
 use stead_proto::rules::{Rule, Rules};
 use stead_proto::site::database::Engine;
 use stead_sim::database::{Defect, provoke, search};
+use stead_test_needs::is_long_run;
 
 /// `STEAD_SEEDS=N` searches longer.
 #[test]
 fn no_acknowledged_commit_is_lost_and_every_copy_returns() {
-    let seeds = std::env::var("STEAD_SEEDS").map_or(150, |seeds| seeds.parse().unwrap());
+    let usual = if is_long_run() { 150 } else { 50 };
+    let seeds = std::env::var("STEAD_SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     for engine in [Engine::Postgres, Engine::MariaDb] {
         let totals = search(0..seeds, engine, Rules::SOUND).unwrap();
         println!("{engine:?}, {seeds} runs: {totals:?}");

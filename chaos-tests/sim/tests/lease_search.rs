@@ -6,6 +6,7 @@ use stead_sim::lease_search::oracle::Checks;
 use stead_sim::lease_search::world::{self, Tracing};
 use stead_sim::lease_search::{Found, Search, schedule_seed, search};
 use stead_sim::planted::find_two_holders;
+use stead_test_needs::is_long_run;
 
 const SEED: u64 = 1;
 
@@ -19,9 +20,10 @@ fn two_holders_without(rule: Rule) {
 
 #[test]
 fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
-    let found = run(4_000, Rules::SOUND, Checks::Everything);
+    let schedules = if is_long_run() { 4_000 } else { 2_000 };
+    let found = run(schedules, Rules::SOUND, Checks::Everything);
     assert!(found.failure.is_none(), "{found:?}");
-    assert_eq!(found.schedules, 4_000);
+    assert_eq!(found.schedules, schedules);
     // Check that the schedules covered the hard cases.
     let seen = found.seen;
     let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];

@@ -23,14 +23,16 @@ fn fleet(seed: u64, seeds: u64, minutes: u64) -> Fleet {
 
 #[test]
 fn a_run_follows_from_its_seed_alone() {
-    let [once, again, other] = [1, 1, 2].map(|seed| fleet(seed, 1, 5).play(|_| ()).unwrap().sum);
+    let minutes = if is_long_run() { 5 } else { 2 };
+    let [once, again, other] = [1, 1, 2].map(|seed| fleet(seed, 1, minutes).play(|_| ()).unwrap().sum);
     assert_eq!(once, again);
     assert_ne!(once.trace, other.trace);
 }
 
 #[test]
 fn a_mesh_keeps_its_promises_whatever_goes_wrong_and_works_again_afterwards() {
-    let found = fleet(5, if is_long_run() { 24 } else { 4 }, 10).play(|_| ()).unwrap();
+    let (seeds, minutes) = if is_long_run() { (24, 10) } else { (4, 5) };
+    let found = fleet(5, seeds, minutes).play(|_| ()).unwrap();
     println!("{found:#?}");
     assert!(found.failures.is_empty(), "{:?}", found.failures);
     let never = found.never_injected(Fault::applies_to_vopr);
