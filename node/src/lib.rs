@@ -42,6 +42,7 @@ pub use observe::{log_events, metrics};
 use providers::{api, aws, hetzner, vultr};
 pub use providers::{dns, fence, floating, rdap, servers};
 pub use upkeep::disks::FILE as DISKS_FILE;
+pub use upkeep::missing_files::PART as MISSING_FILE_PART;
 
 // The paths of earlier releases.
 #[doc(hidden)]

@@ -21,6 +21,7 @@ use stead_proto::forward::ForwarderSeen;
 use stead_proto::host::Inspection;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
+use stead_proto::report::ServiceSeen;
 
 const LEASE_GATE: &str = "lease gate";
 /// The fallback level of a part that does not work at all.
@@ -101,6 +102,8 @@ enum Urgency {
     /// The node is disconnected from its peers or disagrees with them.
     Disconnected,
     Unwell,
+    /// The deployment is not finished, or a secret file is missing.
+    Unfinished,
     /// A database or an admin page is open to everybody.
     Exposed,
     Database,
@@ -171,6 +174,9 @@ fn diagnose(
     }
     let hosts = view::hosts(agreement).into_iter().filter(|host| nodes.iter().any(|it| it.node == host.node));
     todo.extend(hosts.flat_map(|host| host.problems).map(|problem| ((Urgency::Host, problem), Vec::new())));
+    todo.extend(
+        view::unfinished::interim_site(agreement).map(|text| ((Urgency::Unfinished, text), Vec::new())),
+    );
     if !agreement.quorum {
         let text = "Less than a majority of the voters answers, so nothing can be changed. `stead status` shows details.";
         todo.insert((Urgency::Quorum, text.into()), Vec::new());
@@ -215,6 +221,7 @@ fn urgency(part: &Part) -> Urgency {
     match part.part.as_str() {
         LEASE_GATE => Urgency::LeaseGate,
         LIMIT => Urgency::Limit,
+        stead_node::MISSING_FILE_PART => Urgency::Unfinished,
         _ => Urgency::Sensor,
     }
 }
@@ -277,6 +284,11 @@ fn wrong(
             );
         }
         silent_peers(agreement, status).into_iter().for_each(|what| say(Urgency::Disconnected, what));
+        for (service, seen) in &status.own.services {
+            if let ServiceSeen::Down(why) = seen {
+                say(Urgency::Unwell, format!("fails the health check of {service}: {}", terminal_safe(why)));
+            }
+        }
         for name in status.state.site.databases.keys() {
             for problem in status.own.database_problems(name, &node.name) {
                 say(Urgency::Database, format!("has a database problem: {}", terminal_safe(&problem)));
@@ -472,6 +484,31 @@ mod tests {
             todo(None, &[NodeId(2)]),
             ["a: cannot forward visitors to b: open UDP port 7833 between them"]
         );
+    }
+
+    #[test]
+    fn doctor_and_status_say_what_a_deployment_has_left_to_do() {
+        let mut answers = sample::healthy();
+        for node in [1, 2, 3] {
+            let history = &mut sample::status(&mut answers, node).state.site_history;
+            std::sync::Arc::make_mut(history.last_mut().unwrap()).text =
+                view::unfinished::INTERIM_SITE.into();
+        }
+        let b = sample::status(&mut answers, 2);
+        let (part, remedy) = (stead_node::MISSING_FILE_PART.into(), "dns.token is missing".into());
+        b.rungs.push(FallbackSeen { part, remedy, ..FallbackSeen::default() });
+        b.own.services[0].1 = ServiceSeen::Down("status 404".into());
+        let agreement = Agreement::of(&answers);
+
+        let (status, doctor) =
+            (view::mesh(&agreement), diagnose(&agreement, &BTreeMap::new(), None).unwrap());
+
+        assert!(status.health == crate::json::Health::Degraded && !doctor.sound);
+        for words in ["dns.token is missing", "the firewall is off", "status 404"] {
+            for lines in [&status.advice, &doctor.todo] {
+                assert_eq!(lines.iter().filter(|line| line.contains(words)).count(), 1, "{words}: {lines:?}");
+            }
+        }
     }
 
     #[test]

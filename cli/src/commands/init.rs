@@ -14,7 +14,6 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::{OperatorRole, Role};
-use stead_proto::site::Site;
 
 /// Create the keys and configuration files of a new mesh
 #[derive(Debug, Args)]
@@ -131,7 +130,7 @@ pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
 
 fn plan(args: &InitArgs) -> Result<Plan, Failure> {
     let names: Vec<&Name> = args.all().map(|(name, _, _)| name).collect();
-    let site = first_site(args.site.as_deref(), &names)?;
+    let site = first_file(args.site.as_deref(), &names)?.map(|file| file.site).unwrap_or_default();
     let node = |(name, role, address): (&Name, Role, &str)| {
         let node = NewNode::new(name.clone(), role, address);
         match &args.uplink {
@@ -152,12 +151,12 @@ fn plan(args: &InitArgs) -> Result<Plan, Failure> {
     })
 }
 
-/// The initial site: from the file, or empty.
-pub(super) fn first_site(file: Option<&Path>, names: &[&Name]) -> Result<Site, Failure> {
-    let Some(path) = file else { return Ok(Site::default()) };
+/// The initial site file, if one is given.
+pub(super) fn first_file(file: Option<&Path>, names: &[&Name]) -> Result<Option<SiteFile>, Failure> {
+    let Some(path) = file else { return Ok(None) };
     let file = SiteFile::load(path).map_err(Failure::Problems)?;
     let problems = file.unknown_nodes(names);
-    if problems.is_empty() { Ok(file.site) } else { Err(Failure::Problems(problems)) }
+    if problems.is_empty() { Ok(Some(file)) } else { Err(Failure::Problems(problems)) }
 }
 
 fn failure(error: InitError) -> Failure {

@@ -43,6 +43,7 @@ mod shared;
 mod site;
 mod status;
 mod syn;
+mod try_checks;
 mod watch;
 mod what_if;
 mod why;
@@ -74,6 +75,7 @@ enum Command {
     Forwarder(companions::ForwarderArgs),
     Relay(companions::RelayArgs),
     HostKey(host_key::HostKeyArgs),
+    TryChecks(try_checks::TryChecksArgs),
     Init(init::InitArgs),
     Status(status::StatusArgs),
     Nodes(nodes::NodesArgs),
@@ -131,6 +133,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Forwarder(_) => companions::run("forwarder", stead_node::forwarder::run),
         Command::Relay(_) => companions::run("relay", stead_node::database::relay::run),
         Command::HostKey(args) => host_key::run(args),
+        Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),
         Command::Status(_) => on_runtime(session()?, status::run),
         Command::Nodes(args) => on_runtime(session()?, async |s| nodes::run(s, args).await),

@@ -61,6 +61,14 @@ pub(crate) fn print(findings: &Findings) {
     findings.notes.iter().for_each(|text| note(&format!("note: {text}")));
 }
 
+/// The addresses at which the visitors of an endpoint arrive now. Blocks.
+pub(crate) fn visited_addresses(spec: &EndpointSpec, file: &Path) -> BTreeSet<IpAddr> {
+    let Some((records, host)) = spec.domain() else { return [spec.address].into() };
+    let mut records = records.clone();
+    locate(&mut records.token_file, file, &mut Findings::default());
+    dns::addresses_of(&records, host)
+}
+
 fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
     let mut found = Findings::default();
     if matches!(spec.driver, Driver::Vip | Driver::Exec(_)) {
@@ -112,12 +120,12 @@ fn fencing(policy: &FencePolicy, file: &Path, servers: &[Server]) -> Findings {
     found
 }
 
-/// Looks for a token on this machine, at its server path or next to the site file. If found, updates
+/// Looks for a token on this machine, next to the site file or at its server path. If found, updates
 /// `token_file` and returns true.
 fn locate(token_file: &mut String, site_file: &Path, found: &mut Findings) -> bool {
     let on_servers = Path::new(token_file);
     let beside = site_file.with_file_name(on_servers.file_name().unwrap_or_default());
-    let Some(here) = [on_servers, &beside].into_iter().find(|path| path.is_file()) else {
+    let Some(here) = [&beside, on_servers].into_iter().find(|path| path.is_file()) else {
         found
             .notes
             .push(format!("the token was not tested: to test it, save a copy as {}", beside.display()));

@@ -12,6 +12,7 @@
 pub mod program;
 pub mod ssh;
 pub mod steps;
+pub mod supplies;
 pub mod survey;
 
 pub use program::Glibc;

@@ -114,12 +114,31 @@ pub async fn authorize(host: &Host, user: &str, options: &str, lines: &str) -> R
     Ok(if said.trim() == "same" { Change::None } else { Change::Made })
 }
 
-/// Returns the paths that are missing or empty.
-pub async fn missing(host: &Host, paths: &[String]) -> Result<Vec<String>, RemoteError> {
-    let quoted: Vec<String> = paths.iter().map(|path| quoted(path)).collect();
-    let script = format!("for f in {}; do [ -s \"$f\" ] || printf '%s\\n' \"$f\"; done", quoted.join(" "));
-    let said = host.run("check for the files that the site needs", &script, &[], SHORT).await?;
-    Ok(said.lines().map(ToOwned::to_owned).collect())
+/// Runs `stead try-checks` with one line of input, and returns what it prints. Uses `program` if there is one, and leaves
+/// no copy of it behind; otherwise the installed program.
+pub async fn try_checks(
+    host: &Host,
+    line: &str,
+    program: Option<&[u8]>,
+    within: Duration,
+) -> Result<String, RemoteError> {
+    // /tmp may forbid programs.
+    let find = match program {
+        Some(_) => format!(
+            "stead=$(mktemp {PROGRAM}.XXXXXX); trap 'rm -f \"$stead\"' EXIT; trap 'exit 1' HUP INT PIPE TERM\n\
+             cat > \"$stead\"; chmod 700 \"$stead\""
+        ),
+        None => format!("stead={PROGRAM}; [ -x $stead ] || stead=stead"),
+    };
+    let script = format!(
+        "set -eu; read -r line; {find}\n\
+         \"$stead\" --version > /dev/null\n\
+         \"$stead\" try-checks --help > /dev/null 2>&1 || {{ echo 'its release of stead is too old for that' >&2; exit 1; }}\n\
+         cd /; printf '%s\\n' \"$line\" | \"$stead\" try-checks"
+    );
+    let input = [line.as_bytes(), b"\n", program.unwrap_or_default()].concat();
+    let upload = if program.is_some() { UPLOAD } else { SHORT };
+    host.run("run the health checks", &script, &input, within + upload).await
 }
 
 /// Checks that the uploaded binary runs, and returns its version.

@@ -194,10 +194,6 @@ impl Survey {
         if (CLOCK_OFF_S_WARN..=CLOCK_OFF_S_MAX).contains(&self.clock_off_s) {
             notes.push(format!("the server's clock is {} s off from yours", self.clock_off_s));
         }
-        if self.fact("nft") == "no" {
-            notes
-                .push("nft is missing, so the kernel cannot limit floods: run `apt install nftables`".into());
-        }
         let kernel = self.fact("kernel");
         if kernel_version(kernel).is_some_and(|version| (KERNEL_MIN..KERNEL_FOR_GATE).contains(&version)) {
             let (major, minor) = KERNEL_FOR_GATE;
@@ -241,7 +237,7 @@ fn now_s() -> u64 {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "system=Linux\nkernel=6.1.0-18-amd64\nmachine=x86_64\nclock=1000\nuid=0\nsystemd=yes\nnft=yes\n\
+    const GOOD: &str = "system=Linux\nkernel=6.1.0-18-amd64\nmachine=x86_64\nclock=1000\nuid=0\nsystemd=yes\n\
          data_kb=9000000\nprogram_kb=9000000\nmemory_kb=900000\nport=free\nuplink=eth0\nglibc=2.36\nend=yes\n";
 
     fn wanted() -> Requirements {
@@ -283,7 +279,6 @@ mod tests {
             assert!(text.contains(words), "{line}: {text}");
         }
         for (line, words) in [
-            ("nft=no", "nftables"),
             ("kernel=5.4.0-150-generic", "5.8 or newer"),
             ("firewall=ufw", "ufw allow"),
             ("firewall=firewalld", "--add-port=7832-7834/udp"),

@@ -18,13 +18,13 @@ if [ "$(id -u)" != 0 ]; then
 fi
 if [ -d /run/systemd/system ]; then say systemd yes; else say systemd no; fi
 if command -v flock >/dev/null; then say flock yes; else say flock no; fi
-if $root sh -c 'command -v nft' >/dev/null 2>&1; then say nft yes; else say nft no; fi
 say data_kb "$(free_kb /var/lib)"
 say program_kb "$(free_kb /usr/local)"
 say memory_kb "$(awk '$1 == "MemTotal:" { print $2 }' /proc/meminfo)"
 # /proc lists UDP port 7832 in hexadecimal.
 if cat /proc/net/udp /proc/net/udp6 2>/dev/null | grep -qi ':1E98 '; then say port taken; else say port free; fi
 say uplink "$(awk '$2 == "00000000" && $8 == "00000000" { print $1; exit }' /proc/net/route)"
+say addresses "$(ip -o address show scope global 2>/dev/null | awk '{ sub("/.*", "", $4); printf "%s ", $4 }')"
 if [ -d /sys/class/net/eth0 ]; then say eth0 yes; fi
 say program "$(hash /usr/local/bin/stead)"
 say key "$($root sh -c 'test -s /etc/stead/node.key && echo yes || echo no' 2>/dev/null)"

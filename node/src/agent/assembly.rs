@@ -204,6 +204,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         events: event_sender.clone(),
         genesis: parts.genesis,
         levels: parts.levels,
+        missing_files: watch::Sender::default(),
         vendor: parts.vendor,
         history_file: history_file.clone(),
         recoveries: recovery_sender,

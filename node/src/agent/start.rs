@@ -258,6 +258,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
             async move { admin.metrics().await }
         }));
     }
+    tasks.spawn(crate::upkeep::missing_files::run(me, states.clone(), agent.admin.missing_files.clone()));
     tasks.spawn(notifier.run(agent.rejected_connections));
     tasks.spawn(socket::serve(listener, agent.admin));
     if let Some(uplink) = kernel.uplink {

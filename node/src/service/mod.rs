@@ -22,8 +22,10 @@ mod restart;
 mod runner;
 mod systemd;
 pub(crate) mod tls;
+mod trial;
 
 pub use find_listener::EndpointPorts;
+pub use trial::try_checks;
 
 use runner::{Control, Runner};
 use std::collections::BTreeMap;

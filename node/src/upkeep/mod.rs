@@ -9,6 +9,7 @@ pub(crate) mod disks;
 pub(crate) mod forecast;
 mod full_disk;
 mod locks;
+pub(crate) mod missing_files;
 mod rebuild;
 pub(crate) mod secrets;
 mod user_data;

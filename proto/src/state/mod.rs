@@ -24,6 +24,7 @@ mod invitations;
 mod isolations;
 mod members;
 pub mod memory;
+mod needed_files;
 pub mod notify;
 mod operators;
 pub mod order;

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
-use stead_lab::deploy_walk::{domain_walk, first_walk, interrupted_walk, two_operators, upgrade_walk};
+use stead_lab::deploy_walk::{
+    domain_walk, first_walk, interrupted_walk, running_site_walk, two_operators, upgrade_walk,
+};
 use stead_test_attribute::needs;
 use stead_test_needs::time_limit_ms;
 
@@ -53,4 +55,10 @@ fn two_operators_at_once_make_one_mesh() {
 fn two_rented_servers_and_a_domain_take_the_commands_of_the_readme() {
     let took = walk(domain_walk);
     println!("the domain points to the other server after {took:?}");
+}
+
+#[needs(root, "nft", "sshd", "ssh-keygen", "named")]
+#[test]
+fn a_running_site_loses_no_request_to_a_wrong_check_a_missing_token_or_its_deployment() {
+    walk(running_site_walk);
 }

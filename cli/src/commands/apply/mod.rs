@@ -1,6 +1,7 @@
 //! `stead apply`: checks a site file, and makes it the newest version of the site.
 
 mod data;
+mod servers;
 
 use super::shared::change::{confirm, done, failure, finish, submit};
 use super::shared::firewall_trial;
@@ -12,8 +13,10 @@ use crate::output::{Output, note};
 use crate::preflight;
 use crate::site_file::{SiteFile, write};
 use crate::submit::SubmitError;
+use crate::words::list;
 use clap::Args;
 use serde::Serialize;
+use servers::Servers;
 use similar::TextDiff;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -31,6 +34,10 @@ use stead_proto::state::State;
 /// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+If it reaches the servers by ssh, it first runs each new or changed health check on them, and refuses one that would harm the site.
+It also copies the token and password files that lie beside the site file, and offers to install missing packages. Without ssh it
+says what it could not check, and applies the file.
+
 Examples:
   stead apply site.toml --check     # only show what would change
   stead apply site.toml
@@ -49,7 +56,16 @@ pub(super) struct ApplyArgs {
     /// The version that the file is based on; refused if there is a newer one [default: the newest]
     #[arg(long, value_name = "VERSION")]
     base: Option<u64>,
-    /// Do not ask before an endpoint or a database is removed, or firewall rules stay untested
+    /// Apply the file even if a new health check fails, because the application is really down
+    #[arg(long)]
+    allow_failing_checks: bool,
+    /// The ssh command
+    #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
+    ssh: String,
+    /// Do not connect by ssh: try no health check, and copy and install nothing
+    #[arg(long)]
+    no_ssh: bool,
+    /// Do not ask before packages are installed, an endpoint or a database is removed, or firewall rules stay untested
     #[arg(long)]
     yes: bool,
 }
@@ -71,6 +87,19 @@ struct Checked {
 
 impl Document for Checked {
     const KIND: &'static str = "check";
+}
+
+/// `apply` of an unchanged file, which has copied secrets or installed packages.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Supplied {
+    /// The newest version of the site.
+    newest: u64,
+    /// The servers that were changed.
+    nodes: Vec<String>,
+}
+
+impl Document for Supplied {
+    const KIND: &'static str = "supplied";
 }
 
 pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
@@ -95,8 +124,16 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     if base != newest {
         return Err(stale(base, state, args, file));
     }
+    let mut servers = Servers::examine(session, &agreement, args, &file.site).await;
+    servers.judge_checks(args)?;
     if !differs(state, file) {
-        return Err(Failure::Failed(format!("nothing to do: the file is the same as version {newest}")));
+        let nodes = servers.deliver(session, args).await;
+        servers.print_next_steps();
+        if nodes.is_empty() {
+            return Err(Failure::Failed(format!("nothing to do: the file is the same as version {newest}")));
+        }
+        session.output.document(&Supplied { newest, nodes }, render_supplied)?;
+        return Ok(Exit::Ok);
     }
     let is_removed = |endpoint: &&Name| !file.site.endpoints.contains_key(*endpoint);
     let databases = state.site.databases.keys().filter(|name| !file.site.databases.contains_key(*name));
@@ -109,6 +146,8 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         confirm(&question, args.yes).await?;
     }
     data::notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
+    servers.deliver(session, args).await;
+    servers.print_next_steps();
     firewall_trial::run(session, &answers, state, &file.site, args.yes).await?;
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
@@ -144,9 +183,11 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
     notes.extend(newest.into_iter().flat_map(|state| data::notes(state, file)));
     if let Some(state) = newest {
-        let surveyed = data::survey(session, &answers, state, file).await;
-        warnings.extend(surveyed.warnings);
-        notes.extend(surveyed.notes);
+        let of_servers = Servers::examine(session, &agreement, args, &file.site).await.findings();
+        for found in [of_servers, data::survey(session, &answers, state, file).await] {
+            warnings.extend(found.warnings);
+            notes.extend(found.notes);
+        }
     }
     let checked = Checked {
         newest: newest.map(|state| state.site_version),
@@ -248,6 +289,13 @@ fn render(checked: &Checked) -> String {
         }
     }
     text
+}
+
+fn render_supplied(Supplied { newest, nodes }: &Supplied) -> String {
+    format!(
+        "Changed {}. The file is the same as version {newest}, so the site stays as it is.\n",
+        list(nodes)
+    )
 }
 
 fn compared(checked: &Checked) -> String {

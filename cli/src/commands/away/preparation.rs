@@ -25,7 +25,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn current(facts: &Facts<'_>) -> Vec<Finding> {
     let mesh = view::mesh(facts.agreement);
-    let (_, problems) = view::advice::problems(&mesh, facts.agreement.quorum);
+    let (_, problems) = view::advice::problems(&mesh, facts.agreement);
     problems
         .iter()
         .map(|text| Finding::blocking("status", text, "See `stead status`.").due(facts.now_unix_ms))

@@ -8,8 +8,10 @@ use stead_proto::id::Name;
 /// Install stead on your servers by ssh, and start the mesh
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-It first checks every server, and changes nothing if there is a problem. Then it copies this program to the servers, creates a key
-on each, installs and starts the systemd unit, and waits until the mesh is healthy. It uses your ssh with its configuration, and
+It first checks every server, runs the site's health checks there, and changes nothing if there is a problem. Then it installs missing
+packages, copies this program and the token and password files that lie beside the site file, creates a key on each server, and starts
+the agents. A site that runs already stays on its server. At the end it lists what is left for you to do.
+It uses your ssh with its configuration, and
 sudo where you are not root. You can run it again at any time; it does only what is missing. --upgrade replaces the program on one
 server after the other, last on the one that serves the site. If a server is unhealthy afterwards, it gets the old program back, and
 the upgrade stops.
@@ -56,6 +58,12 @@ pub(crate) struct DeployArgs {
     /// Check the servers, show what would be done, and change nothing
     #[arg(long)]
     pub(crate) check: bool,
+    /// Go on even if a health check fails, because the application is really down
+    #[arg(long)]
+    pub(crate) allow_failing_checks: bool,
+    /// Do not install missing packages
+    #[arg(long)]
+    pub(crate) no_packages: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,

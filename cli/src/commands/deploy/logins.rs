@@ -1,16 +1,18 @@
 //! Installs the keys with which the servers log in to each other, if the site has `login` under `[watch]`.
 
-use super::ASK_WITHIN;
 use super::server::Server;
 use super::targets::ExistingMesh;
 use crate::agreement::Agreement;
 use crate::ask::{MeshAccess, query_all};
 use crate::output::note;
 use futures_util::future::join_all;
+use std::time::Duration;
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::steps::{self, Change};
 use stead_proto::host::access::authorized_key_options;
 use stead_proto::state::State;
+
+const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Goes by the genesis until the agents run, so that no login is tried before its key is there.
 pub(super) async fn install(

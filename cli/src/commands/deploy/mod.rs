@@ -1,55 +1,75 @@
 //! `stead deploy`: installs a mesh on servers over ssh.
 //!
 //! ```text
-//! connect ─▶ check all servers ─▶ install program, create keys ─▶ create genesis locally
-//!         ─▶ copy files, start agents ─▶ wait until healthy
+//! connect ─▶ check all servers, try the health checks ─▶ install packages, secrets, program and keys
+//!         ─▶ start the agents ─▶ apply the site in steps ─▶ list what is left to do
 //! ```
 //!
-//! **Invariant.** No server is changed unless all pass the checks. The genesis is created once, when all
-//! public keys are known; a later run reuses it.
+//! **Invariant.** No server is changed unless all pass the checks. What only the operator can supply holds up no other
+//! step.
 
 mod args;
-mod firewall;
+mod first_site;
+mod install;
 mod logins;
 mod output;
 mod program;
 mod server;
+mod serving;
+mod settle;
 mod targets;
 mod upgrade;
 
-use super::init::first_site;
+use super::init::first_file;
 use super::shared::change::confirm;
+use super::shared::servers::checks::{Present, Trials};
+use super::shared::servers::destinations;
+use super::shared::servers::supplies::{NFT, Packages, Supplies};
 use super::shared::session::{Global, Session};
-use crate::agreement::Agreement;
-use crate::ask::{MeshAccess, query_all};
+use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
-use crate::init::{NewNode, Plan, write};
-use crate::json::Health;
 use crate::output::{Output, note};
+use crate::site_file::SiteFile;
+use crate::words::list;
 use crate::{preflight, progress, view};
 pub(super) use args::DeployArgs;
+use first_site::{FailingChecks, Serving};
 use futures_util::future::join_all;
 use output::{Deployed, DeployedNode};
 use program::{Program, hash};
-use server::{Server, context};
-use std::collections::BTreeSet;
-use std::path::Path;
+use server::{Server, all, all_before_changes, context};
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use stead_deploy::servers::steps::{self, Change, File};
-use stead_deploy::servers::{
-    CONFIG_DIR, Finding, Host, PROGRAM, RemoteError, Requirements, Ssh, Survey, UNIT_TEXT,
-};
-use stead_proto::id::{Name, PublicKey};
-use stead_proto::roster::OperatorRole;
+use stead_deploy::servers::steps;
+use stead_deploy::servers::{Finding, Host, Requirements, Ssh, Survey};
+use stead_proto::id::Name;
 use stead_proto::site::Site;
 use targets::{ExistingMesh, Target, context_file, directory, targets};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-/// Counted from when all agents are started.
-const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
-const POLL_EVERY: Duration = Duration::from_millis(200);
-const ASK_WITHIN: Duration = Duration::from_millis(1_500);
+/// One run of the command, once the servers are surveyed.
+struct Deployment<'a> {
+    args: &'a DeployArgs,
+    global: &'a Global,
+    output: &'a Output,
+    started: Instant,
+    directory: PathBuf,
+    program: Program,
+    servers: Vec<Server>,
+}
+
+/// What was found out about the site, before any change.
+#[derive(Default)]
+struct Preparation {
+    /// The file, if the mesh does not have all of it yet.
+    pending: Option<SiteFile>,
+    /// The site that the mesh has, or will have.
+    site: Site,
+    serving: Serving,
+    trials: Trials,
+    supplies: Supplies,
+}
 
 pub(super) fn run(args: &DeployArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -73,104 +93,285 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
     let (program, directory) = (Program::load(args.program.as_deref())?, directory(args)?);
     let targets = targets(args, &ssh).await?;
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
-    let site = first_site(args.site.as_deref(), &names)?;
+    let file = first_file(args.site.as_deref(), &names)?;
     let existing = ExistingMesh::load(&directory)?;
     // An upgrade goes by the current roster instead.
     if let Some(existing) = existing.as_ref().filter(|_| !args.upgrade) {
         existing.fits(&targets, &directory)?;
     }
-    let mut servers = survey_servers(&ssh, targets).await?;
-    let todo = plan_changes(args, &servers, &program, existing.as_ref())?;
-    if cfg!(feature = "demo") && args.program.is_none() && (args.upgrade || !todo.is_empty()) {
+    let servers = survey_servers(&ssh, targets).await?;
+    let deployment = Deployment { args, global, output, started, directory, program, servers };
+    if args.upgrade {
+        deployment.upgrade(existing, file).await
+    } else {
+        deployment.install(existing, file).await
+    }
+}
+
+impl Deployment<'_> {
+    async fn upgrade(
+        mut self,
+        existing: Option<ExistingMesh>,
+        file: Option<SiteFile>,
+    ) -> Result<Exit, Failure> {
+        let genesis = existing.as_ref().map(|existing| hash(&existing.bytes));
+        check_servers(self.args, &self.servers, &self.program, genesis)?;
+        warn_of_demo(self.args);
+        let Some(existing) = &existing else {
+            return Err(Failure::Usage(format!(
+                "cannot upgrade: there is no mesh in {}",
+                self.directory.display()
+            )));
+        };
+        confirm(
+            "This will install the program and restart the agent, on one server at a time.",
+            self.args.yes,
+        )
+        .await?;
+        let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
+        upgrade::run(&mut self.servers, &self.program, existing, &self.directory).await?;
+        self.record_destinations(&context_file(&self.directory));
+        let prepared =
+            Preparation { site: file.map(|file| file.site).unwrap_or_default(), ..Preparation::default() };
+        self.output
+            .document(&Deployed { well: true, ..self.deployed(Some(existing), &prepared) }, output::render)?;
+        Ok(Exit::Ok)
+    }
+
+    async fn install(
+        mut self,
+        existing: Option<ExistingMesh>,
+        file: Option<SiteFile>,
+    ) -> Result<Exit, Failure> {
+        let (args, genesis) = (self.args, existing.as_ref().map(|existing| hash(&existing.bytes)));
+        check_servers(args, &self.servers, &self.program, genesis.clone())?;
+        let of_stead = |server| missing(server, &self.program, genesis.as_deref());
+        let missing: Vec<Vec<&str>> = self.servers.iter().map(of_stead).collect();
+        let installs = missing.iter().any(|missing| !missing.is_empty());
+        if installs {
+            warn_of_demo(args);
+        }
+        let answers = match &existing {
+            Some(existing) if self.servers.iter().any(|server| server.survey.runs_stead()) => {
+                self.session(existing)?.ask().await
+            }
+            Some(_) | None => Answers::new(),
+        };
+        let mut prepared = self.prepare(file, &Agreement::of(&answers)).await?;
+        // A script that repeats a finished deployment needs no --yes, and gets no packages without it.
+        let asks = installs || args.yes || args.check || std::io::stdin().is_terminal();
+        let packages = if asks && !args.no_packages { Packages::Install } else { Packages::Leave };
+        let todo = self.todo(&missing, &prepared.supplies, packages);
+        if args.check {
+            todo.iter().for_each(|line| note(line));
+            let deployed = self.deployed(existing.as_ref(), &prepared);
+            let problems = match (todo.is_empty(), &prepared.pending) {
+                (false, _) => Vec::new(),
+                (true, Some(_)) => vec![
+                    "The mesh does not have all of the site yet. Run this command without --check.".into(),
+                ],
+                (true, None) => settle::problems(&Agreement::of(&answers), &prepared.known()),
+            };
+            let deployed =
+                Deployed { to_do: todo.len(), ..deployed }.with_steps(prepared.next_steps(problems));
+            self.output.document(&deployed, output::render)?;
+            return Ok(if deployed.well { Exit::Ok } else { Exit::Degraded });
+        }
+        if asks && !todo.is_empty() {
+            confirm(&format!("Planned changes:\n  {}", todo.join("\n  ")), args.yes).await?;
+        }
+        let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
+        let reached = Vec::from_iter(self.servers.iter().map(Server::reached));
+        let mut delivered = match existing.as_ref().filter(|_| !answers.is_empty()) {
+            Some(running) => {
+                prepared.supplies.deliver_holders_first(&self.session(running)?, &reached, packages).await
+            }
+            None => prepared.supplies.deliver(&reached, packages).await,
+        };
+        for server in &mut self.servers {
+            server.changed.extend(delivered.remove(&server.target.name).unwrap_or_default());
+        }
+        let existing = match existing {
+            Some(existing) if !installs => {
+                all(logins::install(&mut self.servers, &existing, &context(&existing, &self.directory)?)
+                    .await)?;
+                existing
+            }
+            Some(_) | None => {
+                let site = first_site::without_effects(&prepared.site);
+                install::run(args, &mut self.servers, &self.program, site, &self.directory).await?
+            }
+        };
+        self.record_destinations(&context_file(&self.directory));
+        let session = self.session(&existing)?;
+        let problems = if installs || prepared.pending.is_some() {
+            self.bring_up(&session, &prepared).await?
+        } else if self.servers.iter().any(|server| !server.changed.is_empty()) {
+            settle::remaining_problems(&session, &prepared.known()).await
+        } else {
+            settle::problems(&Agreement::of(&session.ask().await), &prepared.known())
+        };
+        // Scripts may copy the secrets after this command.
+        let lacks_only_secrets = problems.is_empty()
+            && prepared.supplies.missing_programs().is_empty()
+            && prepared.trials.failing().count() == 0;
+        let deployed = self.deployed(Some(&existing), &prepared).with_steps(prepared.next_steps(problems));
+        self.output.document(&deployed, output::render)?;
+        Ok(if lacks_only_secrets { Exit::Ok } else { Exit::Degraded })
+    }
+
+    /// Changes nothing. `mesh` has no answers before the first deployment.
+    async fn prepare(&self, file: Option<SiteFile>, mesh: &Agreement<'_>) -> Result<Preparation, Failure> {
+        let (args, path) = (self.args, self.args.site.clone().unwrap_or_default());
+        let mut prepared = Preparation::default();
+        match (file, mesh.state()) {
+            (Some(file), Some(state)) if !first_site::is_pending(state, &file.site) => {
+                if file.site != state.site {
+                    let path = path.display();
+                    note(&format!(
+                        "note: the mesh has another site than {path}. To change it, run `stead apply {path}`."
+                    ));
+                }
+                prepared.site = state.site.clone();
+            }
+            (Some(file), _) => (prepared.site, prepared.pending) = (file.site.clone(), Some(file)),
+            (None, state) => prepared.site = state.map(|state| state.site.clone()).unwrap_or_default(),
+        }
+        if prepared.pending.is_some() {
+            let mut present = Present::of(mesh);
+            if present.site.endpoints.is_empty() {
+                check_site(args, &prepared.site, &self.servers).await;
+                prepared.serving = serving::find(&prepared.site, &path, &self.servers).await;
+                present = Present { serving: prepared.serving.clone(), ..Present::default() };
+            }
+            let upload =
+                |server: &Server| (!server.survey.runs_stead()).then_some(self.program.bytes.as_slice());
+            let servers =
+                Vec::from_iter(self.servers.iter().map(|server| (server.reached(), upload(server))));
+            prepared.trials = Trials::of(&present, &prepared.site);
+            prepared.trials.run(&prepared.site, &servers).await;
+            if !args.allow_failing_checks {
+                prepared.trials.refuse_harm()?;
+            }
+            prepared.print();
+        }
+        let members = Vec::from_iter(self.servers.iter().filter_map(|server| server.as_member(mesh.state())));
+        let supplies = Supplies::survey(&prepared.site, args.site.as_deref(), &members).await;
+        prepared.supplies =
+            supplies.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
+        Ok(prepared)
+    }
+
+    /// The planned changes, one line per server. `missing` is what each lacks of stead itself.
+    fn todo(&self, missing: &[Vec<&str>], supplies: &Supplies, packages: Packages) -> Vec<String> {
+        let line = |(server, missing): (&Server, &Vec<&str>)| {
+            let Target { name, role, address, .. } = &server.target;
+            let mut changes = supplies.planned(name, packages);
+            changes.extend(missing.iter().map(ToString::to_string));
+            (!changes.is_empty())
+                .then(|| format!("{name} ({}, {address}): {}", role.as_str(), changes.join(", ")))
+        };
+        self.servers.iter().zip(missing).filter_map(line).collect()
+    }
+
+    /// From started agents to a protected site. Returns the problems that remain.
+    async fn bring_up(&self, session: &Session, prepared: &Preparation) -> Result<Vec<String>, Failure> {
+        settle::formed(session, &self.servers).await?;
+        let (mut known, mut problems) = (prepared.known(), Vec::new());
+        if let Some(file) = &prepared.pending {
+            let failing =
+                if self.args.allow_failing_checks { FailingChecks::Allow } else { FailingChecks::Refuse };
+            first_site::begin(session, file, &prepared.serving, failing).await?;
+            let apply = format!("`stead apply {}`", self.args.site.clone().unwrap_or_default().display());
+            if file.site.firewall.is_some() && prepared.supplies.missing_programs().contains(NFT) {
+                problems.push(format!("The firewall is off. When all servers have nftables, run {apply}."));
+                known.extend(view::unfinished::interim_site(&Agreement::of(&session.ask().await)));
+            } else if let Err(failure) = first_site::finish(session, file, self.args.yes).await {
+                let lack = if file.site.firewall.is_some() {
+                    "its firewall"
+                } else {
+                    "the last version of the site"
+                };
+                let steps = prepared.next_steps(vec![format!("Run {apply}.")]).join("\n- ");
+                return Err(Failure::Failed(format!(
+                    "{failure}\nThe mesh runs, but without {lack}. Next steps:\n- {steps}"
+                )));
+            }
+        }
+        problems.extend(settle::remaining_problems(session, &known).await);
+        Ok(problems)
+    }
+
+    fn session(&self, existing: &ExistingMesh) -> Result<Session, Failure> {
+        Ok(Session::with(context(existing, &self.directory)?, *self.output, self.global))
+    }
+
+    fn record_destinations(&self, context_file: &Path) {
+        let targets = self.servers.iter().map(|server| &server.target);
+        destinations::record(
+            context_file,
+            targets.map(|target| (target.name.to_string(), target.destination.clone())),
+        );
+    }
+
+    fn deployed(&self, existing: Option<&ExistingMesh>, prepared: &Preparation) -> Deployed {
+        let node = |server: &Server| DeployedNode {
+            name: server.target.name.to_string(),
+            role: server.target.role.as_str().into(),
+            destination: server.target.destination.clone(),
+            address: server.target.address.clone(),
+            changed: server.changed.iter().map(ToString::to_string).collect(),
+            missing: prepared.supplies.missing_files(&server.target.name),
+        };
+        Deployed {
+            cluster: existing.map(|existing| existing.context.cluster.to_string()),
+            context: context_file(&self.directory).display().to_string(),
+            nodes: self.servers.iter().map(node).collect(),
+            to_do: 0,
+            tiebreaker: prepared.site.charter.tiebreaker.is_some(),
+            well: false,
+            took_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+            next_steps: Vec::new(),
+        }
+    }
+}
+
+impl Preparation {
+    fn print(&self) {
+        self.trials.passed().iter().for_each(|line| note(line));
+        let warnings = [self.trials.next_steps(), self.trials.not_checked()].concat();
+        warnings.iter().for_each(|line| note(&format!("warning: {line}")));
+        for (endpoint, servers) in self.serving.iter().filter(|(_, servers)| !servers.is_empty()) {
+            let servers = Vec::from_iter(servers.iter().map(Name::as_str));
+            let stays = if servers.len() == 1 { "there" } else { "on one of them" };
+            note(&format!(
+                "Visitors of {endpoint} arrive at {} now. The site stays {stays}.",
+                list(&servers)
+            ));
+        }
+    }
+
+    /// The words by which a problem of the mesh is recognised as one of [`Self::next_steps`].
+    fn known(&self) -> Vec<String> {
+        let services = self
+            .trials
+            .failing()
+            .flat_map(|name| [format!("Service {name} fails"), format!("{name} fails on every")]);
+        services.chain(self.supplies.missing_names().map(String::from)).collect()
+    }
+
+    fn next_steps(&self, problems: Vec<String>) -> Vec<String> {
+        [self.supplies.next_steps(), self.trials.next_steps(), problems].concat()
+    }
+}
+
+fn warn_of_demo(args: &DeployArgs) {
+    if cfg!(feature = "demo") && args.program.is_none() {
         note(
             "This build contains the demo and its SYN flooder. To keep them off your servers, deploy with the \
              build from `cargo install --locked --path cli --no-default-features`.",
         );
     }
-    if args.upgrade {
-        let Some(existing) = &existing else {
-            return Err(Failure::Usage(format!(
-                "cannot upgrade: there is no mesh in {}",
-                directory.display()
-            )));
-        };
-        confirm("This will install the program and restart the agent, on one server at a time.", args.yes)
-            .await?;
-        let _locks = all(join_all(servers.iter().map(|server| steps::lock(&server.host))).await)?;
-        upgrade::run(&mut servers, &program, existing, &directory).await?;
-        let cluster = Some(existing.context.cluster.to_string());
-        output.document(&deployed(&servers, &site, cluster, &directory, 0, true, started), output::render)?;
-        return Ok(Exit::Ok);
-    }
-    if existing.is_none() {
-        check_site(args, &site, &servers).await;
-    }
-    if args.check || todo.is_empty() {
-        for line in &todo {
-            note(line);
-        }
-        look_for_tokens(&site, &mut servers).await?;
-        let mut well = false;
-        if let Some(existing) = existing.as_ref().filter(|_| todo.is_empty()) {
-            let access = context(existing, &directory)?;
-            if !args.check {
-                all(logins::install(&mut servers, existing, &access).await)?;
-            }
-            well = wait(&access, &servers, ASK_WITHIN).await.is_ok();
-            if well && !args.check {
-                firewall::turn_on(&Session::with(access, *output, global), args.site.as_deref()).await?;
-            }
-        }
-        let cluster = existing.as_ref().map(|existing| existing.context.cluster.to_string());
-        let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, started);
-        output.document(&done, output::render)?;
-        return Ok(if well { Exit::Ok } else { Exit::Degraded });
-    }
-    let question = format!("Planned changes:\n  {}", todo.join("\n  "));
-    confirm(&question, args.yes).await?;
-    let locked = join_all(servers.iter().map(|server| steps::lock(&server.host))).await;
-    let _locks = all(locked)?;
-
-    let keys = join_all(servers.iter_mut().map(|server| prepare(server, &program))).await;
-    let keys = all(keys)?;
-    let existing = match existing {
-        Some(existing) => existing,
-        None => create_mesh(args, &servers, &keys, site.clone(), &directory)?,
-    };
-    for (server, key) in servers.iter().zip(&keys) {
-        let known = existing.genesis.members.iter().find(|member| member.name == server.target.name);
-        if known.is_some_and(|member| member.key != *key) {
-            return Err(Failure::Failed(format!(
-                "the key of {} has changed since the mesh was created, so the server was reinstalled. \
-                 Run `stead remove {}`, then add it again with `stead admit`",
-                server.target.name, server.target.name
-            )));
-        }
-    }
-    let access = context(&existing, &directory)?;
-    all(logins::install(&mut servers, &existing, &access).await)?;
-    let results = join_all(servers.iter_mut().map(|server| start(server, &existing.bytes, &directory))).await;
-    all(results)?;
-    let waited = wait(&access, &servers, HEALTHY_WITHIN);
-    let waited = progress::during("waiting until the mesh is healthy", waited).await;
-    if let Err(why) = waited {
-        let logs =
-            join_all(servers.iter().map(async |s| (s.target.name.clone(), steps::journal(&s.host).await)))
-                .await;
-        let logs =
-            logs.iter().map(|(name, log)| format!("--- {name}\n{}", log.trim_end())).collect::<Vec<_>>();
-        return Err(Failure::Failed(format!(
-            "all agents run, but the mesh is still unhealthy after {} s: {why}. Does a firewall block UDP port 7832 between the \
-             servers, or from here?\n{}",
-            HEALTHY_WITHIN.as_secs(),
-            logs.join("\n")
-        )));
-    }
-    firewall::turn_on(&Session::with(access, *output, global), args.site.as_deref()).await?;
-    look_for_tokens(&site, &mut servers).await?;
-    let cluster = Some(existing.context.cluster.to_string());
-    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, started), output::render)?;
-    Ok(Exit::Ok)
 }
 
 async fn check_site(args: &DeployArgs, site: &Site, servers: &[Server]) {
@@ -182,21 +383,6 @@ async fn check_site(args: &DeployArgs, site: &Site, servers: &[Server]) {
     });
     let file = args.site.clone().unwrap_or_default();
     preflight::print(&preflight::check_with_progress(site, &file, servers.collect()).await);
-}
-
-/// Notes which tokens each server needs and does not have yet.
-async fn look_for_tokens(site: &Site, servers: &mut [Server]) -> Result<(), Failure> {
-    let looked = servers.iter_mut().map(async |server| {
-        let mut tokens = if server.target.role.serves() { site.token_files() } else { BTreeSet::new() };
-        let fence = site.fence.iter().filter(|fence| fence.by.contains(&server.target.name));
-        tokens.extend(fence.flat_map(|fence| &fence.steps).map(|step| step.token_file.as_str()));
-        let tokens: Vec<String> = tokens.into_iter().map(String::from).collect();
-        if !tokens.is_empty() {
-            server.missing = steps::missing(&server.host, &tokens).await?;
-        }
-        Ok(())
-    });
-    all(join_all(looked).await).map(drop)
 }
 
 /// Connects to all servers and surveys them. Reports the failures of all servers together.
@@ -216,32 +402,23 @@ async fn survey_servers(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Serv
         }
     }
     let servers = targets.into_iter().zip(hosts).zip(surveys);
-    Ok(servers
-        .map(|((target, host), survey)| Server {
-            target,
-            host,
-            survey,
-            changed: Vec::new(),
-            missing: Vec::new(),
-        })
-        .collect())
+    Ok(servers.map(|((target, host), survey)| Server { target, host, survey, changed: Vec::new() }).collect())
 }
 
-/// Returns the planned changes, one line per server, or fails with all blocking problems.
-fn plan_changes(
+/// Fails with all problems that prevent the deployment. `genesis` is its hash, if the mesh exists.
+fn check_servers(
     args: &DeployArgs,
     servers: &[Server],
     program: &Program,
-    existing: Option<&ExistingMesh>,
-) -> Result<Vec<String>, Failure> {
-    let genesis = existing.map(|existing| hash(&existing.bytes));
+    genesis: Option<String>,
+) -> Result<(), Failure> {
     let wanted = Requirements {
         machine: program.machine.into(),
         glibc: program.glibc,
-        genesis: genesis.clone(),
+        genesis,
         names_uplink: args.uplink.is_some(),
     };
-    let (mut stops, mut todo) = (Vec::new(), Vec::new());
+    let mut stops = Vec::new();
     for server in servers {
         let name = &server.target.name;
         for finding in server.survey.findings(&wanted) {
@@ -250,14 +427,9 @@ fn plan_changes(
                 Finding::Note(text) => note(&format!("{name}: {text}")),
             }
         }
-        let missing = missing(server, program, genesis.as_deref());
-        if !missing.is_empty() {
-            let (role, address) = (server.target.role.as_str(), &server.target.address);
-            todo.push(format!("{name} ({role}, {address}): {}", missing.join(", ")));
-        }
     }
     if stops.is_empty() {
-        Ok(todo)
+        Ok(())
     } else {
         Err(Failure::Failed(format!("{}\nNothing was changed.", stops.join("\n"))))
     }
@@ -285,167 +457,4 @@ fn missing(server: &Server, program: &Program, genesis: Option<&str>) -> Vec<&'s
         missing.push("start the agent");
     }
     missing
-}
-
-/// Installs the program on a server and creates its key.
-async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, RemoteError> {
-    let host = &server.host;
-    if !server.survey.runs_stead() {
-        let file = File { path: PROGRAM, bytes: &program.bytes, hash: &program.hash, mode: "755" };
-        if steps::place(host, &file).await? == Change::Made {
-            server.changed.push("program");
-        }
-        let version = steps::try_program(host, PROGRAM).await?;
-        note(&format!("{}: installed {version}", server.target.name));
-    }
-    let key = steps::key(host).await?;
-    if server.survey.fact("key") != "yes" {
-        server.changed.push("key");
-    }
-    key.parse().map_err(|_| RemoteError {
-        destination: host.destination().into(),
-        step: "read the node's key".into(),
-        why: format!("expected a public key, got {key:?}"),
-        advice: None,
-    })
-}
-
-/// Creates the genesis and the operator's key on this machine.
-fn create_mesh(
-    args: &DeployArgs,
-    servers: &[Server],
-    keys: &[PublicKey],
-    site: Site,
-    directory: &Path,
-) -> Result<ExistingMesh, Failure> {
-    if let Some(parent) = directory.parent() {
-        std::fs::create_dir_all(parent)
-            .map_err(|error| Failure::Failed(format!("cannot create {}: {error}", parent.display())))?;
-    }
-    let node = |(server, key): (&Server, &PublicKey)| {
-        let Target { name, role, address, resolved, .. } = &server.target;
-        let mut node = NewNode { key: Some(*key), ..NewNode::new(name.clone(), *role, address) };
-        node.addresses.extend(resolved.map(|address| address.to_string()));
-        match &args.uplink {
-            Some(uplink) => node.with("uplink", uplink.as_str()),
-            None => node,
-        }
-    };
-    let plan = Plan {
-        nodes: servers.iter().zip(keys).map(node).collect(),
-        operators: vec![(args.operator.clone(), OperatorRole::Admin)],
-        site,
-        out: directory.into(),
-    };
-    write(&plan).map_err(|error| Failure::Failed(error.to_string()))?;
-    ExistingMesh::load(directory)?
-        .ok_or_else(|| Failure::Failed("the mesh's files disappeared right after they were written".into()))
-}
-
-/// Copies a server's files and starts its agent.
-async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<(), RemoteError> {
-    let (host, name) = (&server.host, &server.target.name);
-    let own = directory.join(name.as_str()).join("agent.toml");
-    let config = std::fs::read(&own).map_err(|error| RemoteError {
-        destination: host.destination().into(),
-        step: format!("read {}", own.display()),
-        why: error.to_string(),
-        advice: None,
-    })?;
-    let (genesis_path, config_path) =
-        (format!("{CONFIG_DIR}/genesis.bin"), format!("{CONFIG_DIR}/agent.toml"));
-    let genesis_hash = hash(genesis);
-    let genesis = File { path: &genesis_path, bytes: genesis, hash: &genesis_hash, mode: "600" };
-    let mut configured = steps::place_immutable(host, &genesis).await?;
-    let config_hash = hash(&config);
-    let config = File { path: &config_path, bytes: &config, hash: &config_hash, mode: "600" };
-    if steps::place_once(host, &config).await? == Change::Made {
-        configured = Change::Made;
-    }
-    if configured == Change::Made {
-        server.changed.push("configuration");
-    }
-    if steps::start(host, &hash(UNIT_TEXT.as_bytes())).await? == Change::Made {
-        server.changed.push("agent");
-        note(&format!("{name}: started the agent"));
-    }
-    Ok(())
-}
-
-/// Waits until all servers answer and the mesh is healthy.
-async fn wait(access: &MeshAccess, servers: &[Server], within: Duration) -> Result<(), String> {
-    let end = Instant::now() + within;
-    loop {
-        let answers = query_all(access, ASK_WITHIN).await;
-        let agreement = Agreement::of(&answers);
-        let silent = |server: &&Server| {
-            !answers.values().any(|heard| heard.name == server.target.name && heard.answer.is_ok())
-        };
-        let silent: Vec<&str> = servers.iter().filter(silent).map(|s| s.target.name.as_str()).collect();
-        let mesh = view::mesh(&agreement);
-        if silent.is_empty() && mesh.health == Health::Ok {
-            return Ok(());
-        }
-        if Instant::now() >= end {
-            return Err(match silent.is_empty() {
-                true => mesh.advice.join("; "),
-                false => format!("no answer from {}", silent.join(", ")),
-            });
-        }
-        sleep(POLL_EVERY).await;
-    }
-}
-
-fn deployed(
-    servers: &[Server],
-    site: &Site,
-    cluster: Option<String>,
-    directory: &Path,
-    to_do: usize,
-    well: bool,
-    started: Instant,
-) -> Deployed {
-    let node = |server: &Server| DeployedNode {
-        name: server.target.name.to_string(),
-        role: server.target.role.as_str().into(),
-        destination: server.target.destination.clone(),
-        address: server.target.address.clone(),
-        changed: server.changed.iter().map(ToString::to_string).collect(),
-        missing: server.missing.clone(),
-    };
-    Deployed {
-        cluster,
-        context: context_file(directory).display().to_string(),
-        nodes: servers.iter().map(node).collect(),
-        to_do,
-        tiebreaker: site.charter.tiebreaker.is_some(),
-        well,
-        took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
-    }
-}
-
-/// Collects the results of a step that may have changed some servers.
-fn all<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
-    gather(results, "The other servers are done. Run the same command again to continue.")
-}
-
-/// Collects the results of a step that precedes any change.
-fn all_before_changes<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
-    gather(results, "Nothing was changed.")
-}
-
-fn gather<T>(results: Vec<Result<T, RemoteError>>, then: &str) -> Result<Vec<T>, Failure> {
-    let mut values = Vec::new();
-    let mut errors = Vec::new();
-    for result in results {
-        match result {
-            Ok(value) => values.push(value),
-            Err(error) => errors.push(error.to_string()),
-        }
-    }
-    if errors.is_empty() {
-        return Ok(values);
-    }
-    errors.push(then.into());
-    Err(Failure::Failed(errors.join("\n")))
 }

@@ -23,6 +23,15 @@ pub(super) struct Deployed {
     pub(super) well: bool,
     /// How long it took, in milliseconds.
     pub(super) took_ms: u64,
+    /// What is left for the operator to do, one step each.
+    pub(super) next_steps: Vec<String>,
+}
+
+impl Deployed {
+    /// The mesh is well if nothing is left to do.
+    pub(super) fn with_steps(self, next_steps: Vec<String>) -> Self {
+        Self { well: self.to_do == 0 && next_steps.is_empty(), next_steps, ..self }
+    }
 }
 
 impl Document for Deployed {
@@ -40,9 +49,9 @@ pub(super) struct DeployedNode {
     pub(super) destination: String,
     /// The `host:port` at which its peers reach it.
     pub(super) address: String,
-    /// What this run changed there: `program`, `key`, `configuration`, `agent`.
+    /// What this run changed there: `packages`, `secrets`, `program`, `key`, `configuration`, `agent`.
     pub(super) changed: Vec<String>,
-    /// Token files that the server needs and does not have yet.
+    /// Token and password files that the server needs and does not have yet.
     pub(super) missing: Vec<String>,
 }
 
@@ -52,32 +61,18 @@ pub(super) fn render(deployed: &Deployed) -> String {
         return format!("{} of {nodes} servers need changes. Nothing was changed.\n", deployed.to_do);
     }
     let cluster = deployed.cluster.as_deref().map(short).unwrap_or_default();
-    if !deployed.well {
-        return format!(
-            "Everything is installed, but mesh {cluster} is unhealthy. `stead status` shows why.\n"
-        );
-    }
     let untouched = deployed.nodes.iter().all(|node| node.changed.is_empty());
-    let mut text = match untouched {
-        true => format!("Mesh {cluster} is healthy. Nothing had to be changed on its {nodes} servers.\n"),
-        false => {
-            format!("Mesh {cluster} is healthy: {nodes} servers, done in {}.\n", span(deployed.took_ms))
-        }
+    let mut text = if !deployed.well {
+        format!("Mesh {cluster} is installed on {nodes} servers, but something is left to do.\n")
+    } else if untouched {
+        format!("Mesh {cluster} is healthy. Nothing had to be changed on its {nodes} servers.\n")
+    } else {
+        format!("Mesh {cluster} is healthy: {nodes} servers, done in {}.\n", span(deployed.took_ms))
     };
-    let missing = deployed.nodes.iter().flat_map(|node| node.missing.iter().map(move |path| (node, path)));
-    let copies: String = missing
-        .map(|(node, path)| {
-            let name = path.rsplit('/').next().unwrap_or(path);
-            format!("  scp {name} {}:{path}\n", node.destination)
-        })
-        .collect();
-    if !copies.is_empty() {
-        let _ = write!(
-            text,
-            "\nStill missing: the tokens with which the servers move the site. Copy them from this machine:\n{copies}"
-        );
+    if !deployed.next_steps.is_empty() {
+        let _ = writeln!(text, "\nNext steps:\n- {}", deployed.next_steps.join("\n- "));
     }
-    let _ = writeln!(text, "\nNext:\n  stead --context {} status", deployed.context);
+    let _ = writeln!(text, "\nTo see the state of the mesh:\n  stead --context {} status", deployed.context);
     if nodes + usize::from(deployed.tiebreaker) < 3 {
         text.push_str(FEW_VOTERS_WARNING);
     }

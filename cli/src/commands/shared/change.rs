@@ -24,18 +24,22 @@ pub(crate) async fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Usage(format!("{question} There is no terminal to confirm this: add --yes")));
     }
-    let prompt = format!("{question}\nContinue? [y/N] ");
+    match agrees(format!("{question}\nContinue?")).await {
+        true => Ok(()),
+        false => Err(Failure::Failed("nothing was changed".into())),
+    }
+}
+
+/// Asks on the terminal. The default is no.
+pub(crate) async fn agrees(question: String) -> bool {
     let answer = tokio::task::spawn_blocking(move || {
         let mut line = String::new();
         let asked = std::io::stderr()
-            .write_all(prompt.as_bytes())
+            .write_all(format!("{question} [y/N] ").as_bytes())
             .and_then(|()| std::io::stdin().read_line(&mut line));
         asked.map(|_| line)
     });
-    match answer.await {
-        Ok(Ok(line)) if matches!(line.trim(), "y" | "Y" | "yes") => Ok(()),
-        Ok(_) | Err(_) => Err(Failure::Failed("nothing was changed".into())),
-    }
+    matches!(answer.await, Ok(Ok(line)) if matches!(line.trim(), "y" | "Y" | "yes"))
 }
 
 /// Whether a node serves nothing, according to both its own status and the voters' promises.

@@ -10,7 +10,7 @@ use crate::output::{Color, Output};
 use crate::submit::Submitter;
 use crate::{operator_key, passphrase, progress};
 use clap::Args;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -137,6 +137,10 @@ impl Session {
 
     pub(crate) fn order_within(&self) -> Duration {
         self.timeout.unwrap_or(ORDER_WITHIN)
+    }
+
+    pub(crate) fn context_file(&self) -> Option<&Path> {
+        self.context_file.as_deref()
     }
 
     /// The value of `--timeout`.

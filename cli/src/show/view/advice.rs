@@ -1,10 +1,13 @@
 //! What is wrong with a mesh, and what to do about it.
 
+use super::unfinished;
+use crate::agreement::Agreement;
 use crate::json::{Endpoint, Health, Incident, IsolatedNode, Mesh, Node, Service};
 use crate::words::{list, span};
 
 /// The health of the mesh and the problems that lower it, the most urgent first.
-pub(crate) fn problems(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
+pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<String>) {
+    let quorum = agreement.quorum;
     if mesh.nodes.iter().all(|node| node.opinion == "silent") {
         let mut advice = vec![
             "No server answered. Check this machine's network, that UDP port 7832 is open, and that the agents run \
@@ -42,6 +45,8 @@ pub(crate) fn problems(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     wrong.extend(mesh.hosts.iter().flat_map(|host| host.problems.clone()));
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
+    wrong.extend(unfinished::missing_files(agreement));
+    wrong.extend(unfinished::interim_site(agreement));
     wrong.extend(mesh.services.iter().filter_map(failing));
     wrong.extend(mesh.databases.iter().flat_map(|database| database.problems.clone()));
     wrong.extend(mesh.files.iter().filter_map(|files| files.problem.clone()));
@@ -62,8 +67,8 @@ pub(crate) fn problems(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
 }
 
 /// The same, followed by advice that is not urgent, and does not affect the health.
-pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
-    let (health, mut wrong) = problems(mesh, quorum);
+pub(super) fn mesh(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<String>) {
+    let (health, mut wrong) = problems(mesh, agreement);
     let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     let refused = mesh.nodes.iter().filter_map(|node| Some((node, node.refused.as_ref()?)));
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));

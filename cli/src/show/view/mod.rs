@@ -19,6 +19,7 @@ mod recipients;
 mod service;
 mod traffic;
 mod transport;
+pub(crate) mod unfinished;
 mod why;
 
 pub(crate) use backup::{backup_seen, backups, snapshot};
@@ -74,7 +75,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),
     };
-    (mesh.health, mesh.advice) = advice::mesh(&mesh, agreement.quorum);
+    (mesh.health, mesh.advice) = advice::mesh(&mesh, agreement);
     mesh
 }
 

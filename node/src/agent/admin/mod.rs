@@ -50,6 +50,8 @@ pub(super) struct Admin {
     pub(super) genesis: Arc<[u8]>,
     /// Each component's fallback level, published by the flood monitor.
     pub(super) levels: watch::Receiver<Vec<FallbackSeen>>,
+    /// Further parts, one for each file that the site names and this server lacks.
+    pub(super) missing_files: watch::Sender<Vec<FallbackSeen>>,
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.
@@ -159,6 +161,7 @@ impl Admin {
             (Ok(()), Ok(Ok(mut status))) => {
                 status.transport = self.carrier.seen();
                 status.rungs = self.levels.borrow().clone();
+                status.rungs.extend_from_slice(&self.missing_files.borrow());
                 status.vendor.clone_from(&self.vendor);
                 Answer::Status(status)
             }

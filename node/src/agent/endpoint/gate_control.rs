@@ -14,6 +14,7 @@ use stead_proto::mesh::{Event, Serving};
 use stead_proto::time::{Instant, Span};
 
 use super::addresses::{gated_ports, is_gated};
+use super::new_ports::{NewPorts, Planned};
 use crate::kernel::gate::{GateError, PacketGate};
 
 /// The retry interval for a gate that did not open. A failing attempt can be slow.
@@ -42,23 +43,38 @@ pub(crate) struct GateControl<G: ?Sized = dyn PacketGate> {
     failures: BTreeMap<Name, Instant>,
     /// Addresses that could not be guarded.
     unguarded: BTreeSet<IpAddr>,
+    new_ports: NewPorts,
 }
 
 impl<G: PacketGate + ?Sized> GateControl<G> {
-    pub(crate) const fn new(gate: Option<Box<G>>) -> Self {
-        Self { gate, states: BTreeMap::new(), failures: BTreeMap::new(), unguarded: BTreeSet::new() }
+    pub(crate) fn new(gate: Option<Box<G>>) -> Self {
+        Self {
+            gate,
+            states: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            unguarded: BTreeSet::new(),
+            new_ports: NewPorts::default(),
+        }
     }
 
     /// Guards all `wanted` addresses, whichever node holds them. Stops guarding others unless they are in
-    /// use.
-    pub(crate) fn follow(&mut self, wanted: &BTreeMap<IpAddr, Vec<u16>>, in_use: impl Fn(IpAddr) -> bool) {
+    /// use. The ports of a new endpoint may have to wait: see [`NewPorts`].
+    pub(crate) fn follow(
+        &mut self,
+        wanted: &BTreeMap<IpAddr, Vec<u16>>,
+        planned: &BTreeMap<IpAddr, Planned>,
+        now: Instant,
+        in_use: impl Fn(IpAddr) -> bool,
+    ) {
         let Some(gate) = &mut self.gate else { return };
+        self.new_ports.follow(wanted, planned, &gate.watched(), now);
         for address in gate.watched() {
             if !wanted.contains_key(&address) && !in_use(address) {
                 log_failure("remove an address from the lease gate", gate.forget(address));
             }
         }
         for (address, ports) in wanted {
+            let ports = if self.new_ports.waits(*address) { &[] } else { ports.as_slice() };
             let guarded = gate.watch(*address).and_then(|()| gate.bind(*address, ports));
             // Log the failure once, not at every change of the site.
             if guarded.is_ok() {
@@ -66,6 +82,14 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
             } else if self.unguarded.insert(*address) {
                 log_failure("add an address to the lease gate", guarded);
             }
+        }
+    }
+
+    /// Guards new ports whose first lease has not come in time.
+    pub(crate) fn guard_overdue_ports(&mut self, now: Instant) {
+        let Some(gate) = &mut self.gate else { return };
+        for (address, ports) in self.new_ports.overdue(now) {
+            log_failure("add ports to the lease gate", gate.bind(address, &ports));
         }
     }
 
@@ -160,10 +184,14 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         let gate = self.gate.as_mut().ok_or("this node has no lease gate")?;
         let address = serving.spec.address;
         // Guarding may have failed when the address became known.
-        gate.watch(address)
-            .and_then(|()| gate.bind(address, gated_ports(&serving.spec)))
-            .and_then(|()| gate.set(address, until))
-            .map_err(|error| error.to_string())
+        gate.watch(address).map_err(|error| error.to_string())?;
+        // New ports join a gate that is open already, so that no packet finds them closed.
+        let is_opened_early = self.new_ports.end(address) && gate.set(address, until).is_ok();
+        let opened = gate.bind(address, gated_ports(&serving.spec)).and_then(|()| gate.set(address, until));
+        if opened.is_err() && is_opened_early {
+            log_failure("close the lease gate again", gate.close(address));
+        }
+        opened.map_err(|error| error.to_string())
     }
 }
 
@@ -180,6 +208,8 @@ fn log_failure(what: &str, result: Result<(), GateError>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent::endpoint::new_ports::FIRST_LEASE_WITHIN;
+    use stead_proto::dns::Dns;
     use stead_proto::plan::Epoch;
     use stead_proto::site::{Driver, EndpointSpec, HoldingText};
 
@@ -188,6 +218,9 @@ mod tests {
     struct Fake {
         broken: bool,
         open: BTreeMap<IpAddr, Instant>,
+        ports: BTreeMap<IpAddr, Vec<u16>>,
+        /// Whether a port was ever bound to a closed address.
+        has_refused: bool,
     }
 
     impl Fake {
@@ -203,8 +236,11 @@ mod tests {
             Ok(())
         }
 
-        fn bind(&mut self, _: IpAddr, _: &[u16]) -> Result<(), GateError> {
-            self.works()
+        fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
+            self.works()?;
+            self.has_refused |= !ports.is_empty() && self.open[&address] == Instant::ZERO;
+            self.ports.insert(address, ports.into());
+            Ok(())
         }
 
         fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
@@ -257,6 +293,61 @@ mod tests {
             text.is_some()
         };
         std::mem::take(events).into_iter().map(on).collect()
+    }
+
+    /// A DNS endpoint on port 80.
+    fn by_name() -> Serving {
+        let dns = Dns {
+            service: "rfc2136".into(),
+            zone: "example.org".into(),
+            ttl_s: 60,
+            token_file: "/etc/stead/dns.token".into(),
+            server: None,
+        };
+        let mut serving = serving();
+        (serving.spec.driver, serving.spec.ports) = (Driver::Dns(dns), vec![80]);
+        serving
+    }
+
+    /// Follows a site with one endpoint on port 80, and returns whether that port is guarded.
+    fn follow(control: &mut GateControl<Fake>, address: IpAddr, first: Option<Planned>, ms: u64) -> bool {
+        let planned = BTreeMap::from_iter(first.map(|first| (address, first)));
+        control.follow(&[(address, vec![80])].into(), &planned, at(ms), |_| false);
+        control.guard_overdue_ports(at(ms));
+        control.gate.as_ref().unwrap().ports[&address] == [80]
+    }
+
+    #[test]
+    fn the_first_holder_of_new_ports_never_closes_them() {
+        let (serving, mut control) = (by_name(), GateControl::new(Some(Box::new(Fake::default()))));
+        let address = serving.spec.address;
+        assert!(!follow(&mut control, address, Some(Planned::Nobody), 0));
+        assert!(!follow(&mut control, address, Some(Planned::ThisServer), 60_000));
+
+        assert!(control.open(&"www".parse().unwrap(), &serving, at(60_001), &mut Vec::new()));
+
+        assert!(follow(&mut control, address, Some(Planned::ThisServer), 60_002), "the lease now rules them");
+        assert!(!control.gate.unwrap().has_refused);
+    }
+
+    #[test]
+    fn new_ports_close_if_another_server_is_planned_or_the_first_lease_does_not_come() {
+        let (address, late_ms) = (by_name().spec.address, FIRST_LEASE_WITHIN.as_ms());
+        for (first, ms) in [(None, 1), (Some(Planned::ThisServer), late_ms), (Some(Planned::Nobody), late_ms)]
+        {
+            let mut control = GateControl::new(Some(Box::new(Fake::default())));
+            assert!(!follow(&mut control, address, Some(Planned::ThisServer), 0));
+            assert!(follow(&mut control, address, first, ms), "{first:?}");
+        }
+    }
+
+    #[test]
+    fn guarded_ports_stay_guarded_after_a_restart_and_under_another_address() {
+        let (address, other) = (by_name().spec.address, IpAddr::from([127, 0, 0, 2]));
+        let of_earlier_agent = Fake { open: [(address, Instant::ZERO)].into(), ..Fake::default() };
+        let mut control = GateControl::new(Some(Box::new(of_earlier_agent)));
+        assert!(follow(&mut control, address, Some(Planned::ThisServer), 0));
+        assert!(follow(&mut control, other, Some(Planned::Nobody), 1));
     }
 
     #[test]

@@ -9,5 +9,6 @@ pub(super) mod forwarding;
 pub(super) mod gate_control;
 pub(super) mod holding_pages;
 pub(super) mod link_changes;
+pub(super) mod new_ports;
 pub(super) mod own_addresses;
 pub(super) mod routing;

@@ -27,6 +27,7 @@ use super::task_queue::{self, TaskQueue};
 use crate::agent::endpoint::addresses::gated;
 use crate::agent::endpoint::driver_queue::{DriverHandle, DriverJob};
 use crate::agent::endpoint::gate_control::GateControl;
+use crate::agent::endpoint::new_ports::planned;
 use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
@@ -110,7 +111,8 @@ impl EventLoop {
         drop(isolated);
         let wanted = gated(state, self.me);
         let serving = self.mesh.serving();
-        self.gate.follow(&wanted, |address| serving.values().any(|s| s.spec.address == address));
+        let in_use = |address| serving.values().any(|serving| serving.spec.address == address);
+        self.gate.follow(&wanted, &planned(state, self.me), self.clock.now(), in_use);
     }
 
     /// Executes effects in order. Returns events that the core must handle immediately.
@@ -162,6 +164,7 @@ impl EventLoop {
             }
         }
         self.serve_withheld(&mut news);
+        self.gate.guard_overdue_ports(self.clock.now());
         self.promise_log.tell();
         news
     }

@@ -173,12 +173,15 @@ impl FloodControl {
 
     pub(crate) fn levels(&self) -> Vec<FallbackSeen> {
         let level = self.syn_limit.as_ref().map_or(FallbackLevel::None, SynLimit::level);
+        // The level is chosen once, when the agent starts.
+        let restart = (level == FallbackLevel::None).then(|| "then restart the agent".into());
+        let remedy = Vec::from_iter(self.fallback_reasons.iter().cloned().chain(restart)).join("; ");
         let limit = FallbackSeen {
             part: "SYN limit".into(),
             rung: level.to_string(),
             best: level == FallbackLevel::NetdevEgress,
             cost: level.cost().into(),
-            remedy: stead_proto::roster::bounded_text(&self.fallback_reasons.join("; ")),
+            remedy: stead_proto::roster::bounded_text(&remedy),
         };
         // The proxy's status is empty until its thread has run once.
         let proxy = Some(self.syn_proxy.status().level).filter(|level| !level.part.is_empty());

@@ -24,7 +24,7 @@ pub use crate::api::{Failure, is_safe};
 pub use challenge::{CHALLENGE_LABEL, Challenge};
 pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
 pub use name_servers::{Behind, NameServers};
-pub use preflight::{Findings, inspect, survey};
+pub use preflight::{Findings, addresses_of, inspect, survey};
 pub use tiebreaker::swap;
 
 use std::fmt::Debug;

@@ -101,6 +101,15 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     Findings { warnings: found, notes }
 }
 
+/// The addresses in the records of `host`; none if that cannot be found out. The DNS service is asked first, because the
+/// name servers of a proxy return its own addresses.
+#[must_use]
+pub fn addresses_of(dns: &Dns, host: &str) -> BTreeSet<IpAddr> {
+    let of_service = open(dns, host).and_then(|mut service| service.read()).ok();
+    let records = of_service.or_else(|| NameServers::find(dns).ok()?.query_records(host).ok()?);
+    records.map(|records| records.addresses).unwrap_or_default()
+}
+
 /// A warning if the name points to an unknown host. Skipped if `servers` is empty.
 fn unknown_host_warning(records: &Records, servers: &BTreeSet<IpAddr>) -> Option<String> {
     if servers.is_empty() {

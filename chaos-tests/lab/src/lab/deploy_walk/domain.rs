@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, ensure};
 use stead_deploy::lab::{LabHost, Topology};
 use stead_node::dns::NameServers;
+use stead_proto::dns::Dns;
 
 use super::{Hosts, text};
 use crate::name_servers::{HOST, Kind, NameServer, access};
@@ -20,14 +21,56 @@ const NAME_SERVER: LabHost = LabHost::Node(3);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operator's machine.
-struct Workstation<'a> {
-    hosts: &'a Hosts,
+pub(super) struct Workstation {
     authorities: NameServers,
+    _name_server: NameServer,
+    pub(super) hosts: Hosts,
+    /// Its token is not beside site.toml.
+    pub(super) dns: Dns,
 }
 
-impl Workstation<'_> {
+impl Workstation {
+    /// Starts the servers and the name server, and writes the README's site.toml.
+    pub(super) fn start(program: &Path, directory: &Path) -> anyhow::Result<Self> {
+        let hosts = Hosts::start_in(Topology::of(4).routed(), program, directory, &NAMES)?;
+        let names = directory.join("names");
+        fs::create_dir(&names)?;
+        let at: IpAddr = hosts.lab.ip4(NAME_SERVER).into();
+        let name_server =
+            NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
+        let dns = access(at, &names)?;
+        let authorities = hosts.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&dns))?;
+        // Adapt the example: the lab has another DNS service and no systemd.
+        let site = EXAMPLE
+            .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
+            .replace("restart = { unit = \"nginx.service\" }\n", "");
+        fs::write(directory.join("site.toml"), site)?;
+        Ok(Self {
+            authorities: authorities.map_err(|why| anyhow!(why))?,
+            _name_server: name_server,
+            hosts,
+            dns,
+        })
+    }
+
+    /// Runs the README's `stead deploy`, like [`Self::calls`].
+    pub(super) fn deploys(&self, code: i32) -> anyhow::Result<String> {
+        let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
+        self.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &self.hosts.ssh]].concat(), code)
+    }
+
+    /// Checks that the servers have the token for themselves, and that the witness has none.
+    pub(super) fn check_tokens(&self) -> anyhow::Result<()> {
+        let wanted = format!("600\n{}", fs::read_to_string(&self.dns.token_file)?);
+        for name in ["web1", "web2"] {
+            let found = self.hosts.on(name, "cd /etc/stead; stat -c %a dns.token; cat dns.token")?;
+            ensure!(found == wanted, "{name} has {found}");
+        }
+        self.hosts.on("tiny", "test ! -e /etc/stead/dns.token").map(drop)
+    }
+
     /// Runs `stead`, expects the exit code `code`, and prints and returns the output.
-    fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
+    pub(super) fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
         let output = self.hosts.stead(arguments)?;
         let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
         println!("$ stead {}\n{said}", arguments.join(" "));
@@ -49,7 +92,7 @@ impl Workstation<'_> {
     }
 
     /// Waits until the name points to exactly these servers.
-    fn until_named(&self, nodes: &[u8]) -> anyhow::Result<()> {
+    pub(super) fn until_named(&self, nodes: &[u8]) -> anyhow::Result<()> {
         let wanted =
             BTreeSet::from_iter(nodes.iter().map(|node| self.hosts.lab.ip4(LabHost::Node(*node)).into()));
         let begun = Instant::now();
@@ -75,35 +118,16 @@ impl Workstation<'_> {
 /// # Errors
 /// If a step fails or times out. Includes the hosts' logs.
 pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration> {
-    let hosts = Hosts::start_in(Topology::of(4).routed(), program, directory, &NAMES)?;
-    let names = directory.join("names");
-    fs::create_dir(&names)?;
-    let at: IpAddr = hosts.lab.ip4(NAME_SERVER).into();
-    let _server = NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
-    let dns = access(at, &names)?;
-    let authorities = hosts.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&dns))?;
-    let workstation = Workstation { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
-
-    // Adapt the example: the lab has another DNS service and no systemd.
-    let site = EXAMPLE
-        .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
-        .replace("restart = { unit = \"nginx.service\" }\n", "");
-    fs::write(directory.join("site.toml"), site)?;
+    let workstation = Workstation::start(program, directory)?;
+    let Workstation { hosts, dns, .. } = &workstation;
     let check = ["apply", "site.toml", "--check"];
     ensure!(workstation.calls(&check, 0)?.contains("the token was not tested"));
     fs::write(directory.join("dns.token"), "hmac-sha256:stead:d3Jvbmcgc2VjcmV0")?;
     ensure!(workstation.calls(&check, 0)?.contains("has a different secret"));
     fs::copy(&dns.token_file, directory.join("dns.token"))?;
-    let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
-    let said = workstation.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
-    ensure!(said.contains("the firewall is on"), "{said}");
-    for name in ["web1", "web2"] {
-        ensure!(said.contains(&format!("scp dns.token {name}:/etc/stead/dns.token")), "{said}");
-    }
-    let token = fs::read_to_string(&dns.token_file)?;
-    for name in ["web1", "web2"] {
-        hosts.on(name, &format!("umask 077; echo '{}' > /etc/stead/dns.token", token.trim()))?;
-    }
+    let said = workstation.deploys(0)?;
+    ensure!(said.contains("the firewall is on") && !said.contains("Next steps"), "{said}");
+    workstation.check_tokens()?;
     workstation.until_named(&[0, 1])?;
     let name = &workstation.visit(0)?;
     ensure!(workstation.visit(1)? == *name, "visitors are not forwarded through the firewall");

@@ -2,6 +2,7 @@
 
 mod domain;
 mod hosts;
+mod running_site;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ use anyhow::{Context as _, ensure};
 pub use domain::domain_walk;
 pub use hosts::Hosts;
 pub(crate) use hosts::place;
+pub use running_site::running_site_walk;
 use serde_json::Value;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{LabHost, outage};

@@ -125,7 +125,7 @@ impl Shop {
         self.on(WITNESS, &format!("install -D -m 600 {token} /etc/stead/for-new-servers/dns.token"))?;
         for (count, sign) in [(2, "protected"), (3, "nginx")] {
             write_parts(count)?;
-            self.order("apply site.toml")?;
+            self.order("apply site.toml --no-ssh")?;
             self.until_healthy(sign)?;
         }
         println!("{}", self.ask("drill www --within 15s")?);

@@ -203,7 +203,7 @@ impl Thread {
                     Outcome::Done(_) | Outcome::Waits => Progress::Pending,
                 });
                 self.failed = self.failed.saturating_add(1);
-                if self.held.is_some() { again(self.failed) } else { dry_run_again }
+                if self.held.is_some() { again(self.failed).min(dry_run_again) } else { dry_run_again }
             }
         }
     }

@@ -1,0 +1,74 @@
+//! Waits for a deployed mesh: first until it has formed, at the end until nothing more happens by itself.
+
+use super::server::Server;
+use crate::agreement::Agreement;
+use crate::commands::shared::change::until_within;
+use crate::commands::shared::session::Session;
+use crate::exit::Failure;
+use crate::view;
+use crate::words::list;
+use futures_util::future::join_all;
+use std::time::Duration;
+use stead_deploy::servers::steps;
+
+/// Counted from when all agents are started.
+const FORMED_WITHIN: Duration = Duration::from_secs(60);
+/// Enough for a first certificate, and for the copy of a small database.
+const HEALTHY_WITHIN: Duration = Duration::from_secs(45);
+
+/// Waits until all servers answer and have joined, and the mesh has a leader.
+pub(super) async fn formed(session: &Session, servers: &[Server]) -> Result<(), Failure> {
+    let has_formed = |mesh: &Agreement<'_>| obstacle(mesh, servers).is_none();
+    if until_within(session, FORMED_WITHIN, "waiting until the servers have joined", has_formed).await {
+        return Ok(());
+    }
+    let Some(obstacle) = obstacle(&Agreement::of(&session.ask().await), servers) else { return Ok(()) };
+    let logs = join_all(servers.iter().map(async |server| {
+        format!("--- {}\n{}", server.target.name, steps::journal(&server.host).await.trim_end())
+    }));
+    Err(Failure::Failed(format!(
+        "all agents were started, but after {} s {obstacle}. Then run the same command again.\n{}",
+        FORMED_WITHIN.as_secs(),
+        logs.await.join("\n")
+    )))
+}
+
+/// Waits until the mesh has no problems but those that need the operator. A problem that mentions one of the `known`
+/// words is among the next steps already. Returns the others.
+pub(super) async fn remaining_problems(session: &Session, known: &[String]) -> Vec<String> {
+    let needs_operator = |problem: &String| problem.contains("`stead database replace");
+    let has_settled = |mesh: &Agreement<'_>| {
+        let problems = problems(mesh, known);
+        problems.is_empty() || problems.iter().any(needs_operator)
+    };
+    until_within(session, HEALTHY_WITHIN, "waiting until the mesh is healthy", has_settled).await;
+    problems(&Agreement::of(&session.ask().await), known)
+}
+
+/// The mesh's problems, except those that mention one of the `known` words.
+pub(super) fn problems(mesh: &Agreement<'_>, known: &[String]) -> Vec<String> {
+    let (_, mut problems) = view::advice::problems(&view::mesh(mesh), mesh);
+    problems.retain(|problem| !known.iter().any(|word| problem.contains(word)));
+    problems
+}
+
+/// Why the mesh has not formed, and what to check.
+fn obstacle(mesh: &Agreement<'_>, servers: &[Server]) -> Option<String> {
+    let (mut silent, mut waiting) = (Vec::new(), Vec::new());
+    for name in servers.iter().map(|server| &server.target.name) {
+        let answer = mesh.answers.values().find(|heard| heard.name == *name);
+        match answer.and_then(|heard| heard.answer.as_ref().ok()) {
+            None => silent.push(name.as_str()),
+            Some(status) if status.waiting.is_some() => waiting.push(name.as_str()),
+            Some(_) => {}
+        }
+    }
+    let between = "Check that UDP port 7832 is open between the servers";
+    if !silent.is_empty() {
+        Some(format!("there is no answer from {}. {between}, and from this machine", list(&silent)))
+    } else if !mesh.quorum || mesh.leader.is_none() {
+        Some(format!("the mesh has no leader. {between}"))
+    } else {
+        (!waiting.is_empty()).then(|| format!("the mesh still waits for {}. {between}", list(&waiting)))
+    }
+}

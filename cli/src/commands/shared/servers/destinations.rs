@@ -1,0 +1,64 @@
+//! `ssh.toml`, beside the operator's `mesh.toml`: the ssh destination of each server. `stead deploy` writes it, and
+//! `stead apply` reads it.
+//!
+//! It is a file of its own, because earlier releases refuse unknown keys in `mesh.toml`. It holds no ssh command: a
+//! context in the working directory must not be able to run a program.
+
+use crate::output::note;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+const HEADER: &str =
+    "# How `stead apply` reaches each server by ssh, to try health checks and to copy tokens.\n";
+
+pub(crate) fn file(context_file: &Path) -> PathBuf {
+    context_file.with_file_name("ssh.toml")
+}
+
+/// By the server's name. Empty if there is no such file.
+pub(crate) fn load(context_file: &Path) -> Result<BTreeMap<String, String>, String> {
+    let path = file(context_file);
+    let unusable = |why: String| format!("cannot read {}: {}", path.display(), why.trim_end());
+    let text = match std::fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(unusable(error.to_string())),
+    };
+    let table = toml::from_str::<BTreeMap<String, String>>(&text);
+    table.map_err(|error| unusable(error.message().into()))
+}
+
+/// Keeps the entries of other servers. A failure is only a warning, because the mesh does not need the file.
+pub(crate) fn record(context_file: &Path, destinations: impl Iterator<Item = (String, String)>) {
+    let written = load(context_file).and_then(|mut all| {
+        all.extend(destinations);
+        let quoted = |text: &str| toml::Value::from(text).to_string();
+        let lines =
+            all.iter().map(|(name, destination)| format!("{} = {}\n", quoted(name), quoted(destination)));
+        let (path, text) = (file(context_file), String::from_iter([HEADER.into()].into_iter().chain(lines)));
+        crate::file::replace(&path, text.as_bytes())
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))
+    });
+    if let Err(why) = written {
+        note(&format!("warning: {why}. `stead apply` may not reach the servers by ssh."));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_run_with_fewer_servers_keeps_the_others() {
+        let directory = tempfile::tempdir().unwrap();
+        let context = directory.path().join("mesh.toml");
+        let entry = |name: &str, destination: &str| (name.to_string(), destination.to_string());
+        assert_eq!(load(&context), Ok(BTreeMap::new()));
+
+        record(&context, [entry("a", "root@a"), entry("b", "root@b")].into_iter());
+        record(&context, [entry("b", "me@b")].into_iter());
+
+        assert_eq!(load(&context), Ok([entry("a", "root@a"), entry("b", "me@b")].into()));
+    }
+}
