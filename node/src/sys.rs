@@ -196,6 +196,15 @@ pub fn attached_programs(ifindex: u32, attach_type: u32) -> io::Result<Vec<u32>>
     Ok(ids)
 }
 
+/// False only if the kernel says that it does not know tcx. Its version does not tell, because distributions add
+/// features to old kernels.
+#[must_use]
+pub fn has_tcx() -> bool {
+    const LOOPBACK_IFINDEX: u32 = 1;
+    let asked = attached_programs(LOOPBACK_IFINDEX, TCX_INGRESS);
+    !asked.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
+}
+
 /// Denies this thread new sockets other than TCP, new programs and io_uring, for good.
 ///
 /// # Errors

@@ -92,7 +92,8 @@ enum Backend {
 }
 
 impl Gate {
-    /// Opens the best available gate, and lists why each better level is unavailable.
+    /// Opens the best available gate, and lists why each better level is unavailable. A kernel's lack of tcx is not
+    /// listed: clsact is as exact, and the operator could do nothing about it.
     ///
     /// # Errors
     /// [`GateError::Uplink`] or [`GateError::Instance`], which affect all levels.
@@ -104,7 +105,7 @@ impl Gate {
         let uplink = rtnl.link(uplink_ifindex).map_err(at_uplink)?;
 
         let mut fallback_reasons = Vec::new();
-        for level in FallbackLevel::ALL.into_iter().filter(|level| Some(*level) >= config.wanted) {
+        for level in levels_to_try(config.wanted, crate::sys::has_tcx()) {
             let opened = match level {
                 FallbackLevel::Tcx | FallbackLevel::Clsact => {
                     BpfGate::open(config, &uplink, level).map(|gate| Backend::Bpf(Box::new(gate)))
@@ -225,6 +226,12 @@ impl PacketGate for Gate {
     }
 }
 
+fn levels_to_try(wanted: Option<FallbackLevel>, has_tcx: bool) -> impl Iterator<Item = FallbackLevel> {
+    let of_kernel =
+        FallbackLevel::ALL.into_iter().filter(move |level| has_tcx || *level != FallbackLevel::Tcx);
+    of_kernel.filter(move |level| Some(*level) >= wanted)
+}
+
 /// Removes the gates that earlier runs left at other levels, now that `level` is active.
 fn remove_other_levels(config: &GateConfig, uplink: &str, level: FallbackLevel) {
     if matches!(level, FallbackLevel::Nft | FallbackLevel::Lifetime)
@@ -262,6 +269,13 @@ mod tests {
             assert!(check_instance(bad).is_err(), "{bad:?}");
         }
         assert!(check_instance("0a1b_web-1").is_ok());
+    }
+
+    #[test]
+    fn a_kernel_without_tcx_begins_with_clsact_so_that_no_failure_is_reported() {
+        let first = |wanted, has_tcx| levels_to_try(wanted, has_tcx).next().unwrap();
+        assert_eq!([first(None, true), first(None, false)], [FallbackLevel::Tcx, FallbackLevel::Clsact]);
+        assert_eq!(first(Some(FallbackLevel::Nft), false), FallbackLevel::Nft);
     }
 
     #[test]

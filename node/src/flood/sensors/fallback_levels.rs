@@ -28,15 +28,19 @@ impl Sensors {
             None if flushable => "another program can flush the filter; it is restored in a second or two",
             None => sensor.misses(),
         };
+        // On a kernel without tcx, the filter is the best that there is.
+        let could_use_tcx = flushable && crate::sys::has_tcx();
         let remedy = match missing {
             Some(missing) => missing.why.clone(),
-            None if flushable => "a tcx link needs Linux 6.6".into(),
+            None if could_use_tcx => {
+                "this kernel has tcx, but the link was not attached: restart the agent".into()
+            }
             None => String::new(),
         };
         FallbackSeen {
             part: sensor.to_string(),
             rung: level.into(),
-            best: missing.is_none() && !flushable,
+            best: missing.is_none() && !could_use_tcx,
             cost: bounded_text(cost),
             remedy: bounded_text(&remedy),
         }
