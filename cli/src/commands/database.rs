@@ -28,7 +28,13 @@ The old data directory is moved to DIRECTORY.stead/replaced-TIME once the new co
 Examples:
   stead database replace main --on b
   stead database replace main --on b --json")]
-    Replace(CopyArgs),
+    Replace {
+        #[command(flatten)]
+        copy: CopyArgs,
+        /// Accepted for scripts; this command never asks
+        #[arg(long)]
+        yes: bool,
+    },
     /// Make a copy the primary, although it may lack commits
     #[command(after_long_help = "\
 Use this only if the primary is lost and no copy has taken over. To move a healthy database, move its endpoint or drain its server.
@@ -39,8 +45,8 @@ Examples:
     Promote {
         #[command(flatten)]
         copy: CopyArgs,
-        /// Do not ask: commits that only the old primary has are lost
-        #[arg(long)]
+        /// Do not ask: commits that only the old primary has are lost; the same as --yes
+        #[arg(long, alias = "yes")]
         accept_loss: bool,
     },
 }
@@ -56,7 +62,7 @@ pub(super) struct CopyArgs {
 
 pub(super) async fn run(session: &Session, command: &DatabaseCommand) -> Result<Exit, Failure> {
     session.submitter()?;
-    let (DatabaseCommand::Replace(copy) | DatabaseCommand::Promote { copy, .. }) = command;
+    let (DatabaseCommand::Replace { copy, .. } | DatabaseCommand::Promote { copy, .. }) = command;
     let (database, on) = (copy.database.clone(), &copy.on);
     let answers = session.ask().await;
     let (node, shown) = copy.find(&Agreement::of(&answers))?;

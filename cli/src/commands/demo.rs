@@ -22,8 +22,8 @@ pub(super) struct DemoArgs {
     /// Number of servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: u8,
-    /// Do not wait for Enter between scenes
-    #[arg(long)]
+    /// Do not wait for Enter between scenes; the same as --yes
+    #[arg(long, alias = "yes")]
     auto: bool,
     /// Keep the mesh running at the end, until Ctrl-C
     #[arg(long)]

@@ -189,6 +189,7 @@ mod tests {
     use crate::render::{self, Paint};
     use crate::{sample, view};
     use clap::CommandFactory;
+    use std::path::Path;
 
     #[test]
     fn the_arguments_fit_together() {
@@ -206,6 +207,49 @@ mod tests {
             }
         }
         visit(&Cli::command());
+    }
+
+    /// The source of a command, with the files in its folder.
+    fn source_of(command: &str) -> String {
+        let module =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands").join(command.replace('-', "_"));
+        let inside = std::fs::read_dir(&module).into_iter().flatten().map(|entry| entry.unwrap().path());
+        let files = inside.chain([module.with_extension("rs")]);
+        files.filter_map(|file| std::fs::read_to_string(file).ok()).collect()
+    }
+
+    #[test]
+    fn every_command_that_asks_accepts_yes() {
+        fn accepts_yes(command: &clap::Command) -> bool {
+            let is_yes = |arg: &clap::Arg| {
+                arg.get_long() == Some("yes") || arg.get_all_aliases().is_some_and(|all| all.contains(&"yes"))
+            };
+            command.get_arguments().any(is_yes) || command.get_subcommands().any(accepts_yes)
+        }
+        let mut asking = Vec::new();
+        for command in Cli::command().get_subcommands() {
+            let (name, source) = (command.get_name(), source_of(command.get_name()));
+            for function in ["confirm(", "agrees(question", "firewall_trial::run(", "read_line("] {
+                for call in source.split(function).skip(1).filter_map(|rest| rest.split(".await").next()) {
+                    assert!(accepts_yes(command), "{name} calls {function}…), and has no --yes");
+                    assert!(!call.contains("false"), "{name} ignores --yes in {function}{call}");
+                    asking.push(name.to_owned());
+                }
+            }
+        }
+        assert!(
+            ["apply", "deploy", "isolate", "site"].iter().all(|name| asking.contains(&(*name).into())),
+            "{asking:?}"
+        );
+        for line in [
+            "database promote main --on b",
+            "database replace main --on b",
+            "site rollback",
+            "operator remove bob",
+            "demo",
+        ] {
+            assert!(Cli::try_parse_from(format!("stead {line} --yes").split(' ')).is_ok(), "{line}");
+        }
     }
 
     #[test]

@@ -43,6 +43,9 @@ Examples:
     Rollback {
         /// The version [default: the one before the newest]
         version: Option<u64>,
+        /// Do not ask if firewall rules stay untested
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -80,7 +83,7 @@ pub(super) async fn run(session: &Session, command: &SiteCommand) -> Result<Exit
     match *command {
         SiteCommand::Show { version } => show(session, version).await,
         SiteCommand::History => history(session).await,
-        SiteCommand::Rollback { version } => rollback(session, version).await,
+        SiteCommand::Rollback { version, yes } => rollback(session, version, yes).await,
     }
 }
 
@@ -105,7 +108,7 @@ async fn history(session: &Session) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-async fn rollback(session: &Session, to: Option<u64>) -> Result<Exit, Failure> {
+async fn rollback(session: &Session, to: Option<u64>, yes: bool) -> Result<Exit, Failure> {
     session.submitter()?;
     let answers = session.ask().await;
     let (base, to) = {
@@ -116,7 +119,7 @@ async fn rollback(session: &Session, to: Option<u64>) -> Result<Exit, Failure> {
         }
         let earlier =
             state.site_history.iter().find(|kept| kept.version == to).ok_or_else(|| no_such_version(to))?;
-        super::shared::firewall_trial::run(session, &answers, state, &earlier.site, false).await?;
+        super::shared::firewall_trial::run(session, &answers, state, &earlier.site, yes).await?;
         (state.site_version, to)
     };
     let done =
