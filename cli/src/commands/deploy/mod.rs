@@ -19,6 +19,7 @@ mod serving;
 mod settle;
 mod targets;
 mod upgrade;
+mod upgrader;
 
 use super::init::first_file;
 use super::shared::change::confirm;
@@ -47,6 +48,7 @@ use stead_proto::id::Name;
 use stead_proto::site::Site;
 use targets::{ExistingMesh, Target, context_file, directory, targets};
 use tokio::time::Instant;
+use upgrader::Upgrader;
 
 /// One run of the command, once the servers are surveyed.
 struct Deployment<'a> {
@@ -114,27 +116,22 @@ impl Deployment<'_> {
         existing: Option<ExistingMesh>,
         file: Option<SiteFile>,
     ) -> Result<Exit, Failure> {
-        let genesis = existing.as_ref().map(|existing| hash(&existing.bytes));
-        check_servers(self.args, &self.servers, &self.program, genesis)?;
+        let upgrader =
+            Upgrader::open(self.args, self.global, *self.output, existing, &self.directory).await?;
+        check_servers(self.args, &self.servers, &self.program, Some(hash(&upgrader.genesis)))?;
         warn_of_demo(self.args);
-        let Some(existing) = &existing else {
-            return Err(Failure::Usage(format!(
-                "cannot upgrade: there is no mesh in {}",
-                self.directory.display()
-            )));
-        };
-        confirm(
-            "This will install the program and restart the agent, on one server at a time.",
-            self.args.yes,
-        )
-        .await?;
+        let vouching = upgrader.vouching(&self.program).await?;
+        let question = "This will install the program and restart the agent, on one server at a time.";
+        confirm(&format!("{question}{}", vouching.warning()), self.args.yes).await?;
         let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
-        upgrade::run(&mut self.servers, &self.program, existing, &self.directory).await?;
-        self.record_destinations(&context_file(&self.directory));
+        upgrade::run(&mut self.servers, &self.program, &upgrader.session.access, vouching).await?;
+        self.record_destinations(&upgrader.context_file);
         let prepared =
             Preparation { site: file.map(|file| file.site).unwrap_or_default(), ..Preparation::default() };
-        self.output
-            .document(&Deployed { well: true, ..self.deployed(Some(existing), &prepared) }, output::render)?;
+        let (cluster, context) =
+            (Some(upgrader.cluster.to_string()), upgrader.context_file.display().to_string());
+        let deployed = Deployed { cluster, context, ..self.deployed(None, &prepared) };
+        self.output.document(&deployed.with_steps(vouching.next_steps(&self.servers)), output::render)?;
         Ok(Exit::Ok)
     }
 

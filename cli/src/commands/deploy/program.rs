@@ -2,7 +2,7 @@
 
 use crate::exit::Failure;
 use std::path::Path;
-use stead_deploy::servers::Glibc;
+use stead_deploy::servers::{Glibc, UNIT_TEXT};
 
 /// The offset of `e_machine` in an ELF header (elf(5)).
 const MACHINE_AT: usize = 18;
@@ -38,6 +38,11 @@ impl Program {
         })?;
         Ok(Self { hash: hash(&bytes), glibc: Glibc::needed_by(&bytes), bytes, machine })
     }
+
+    /// Those of the files that an upgrade installs: this program, and the unit.
+    pub(crate) fn digests(&self) -> [[u8; 32]; 2] {
+        [&self.bytes, UNIT_TEXT.as_bytes()].map(digest)
+    }
 }
 
 /// SHA-256, formatted like `sha256sum`.
@@ -45,7 +50,7 @@ pub(crate) fn hash(bytes: &[u8]) -> String {
     crate::words::hex(&digest(bytes))
 }
 
-pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {
+fn digest(bytes: &[u8]) -> [u8; 32] {
     ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 

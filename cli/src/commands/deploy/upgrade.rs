@@ -4,9 +4,9 @@
 //! during a restart. The upgrade continues only when that server is healthy again.
 //! Otherwise the server is rolled back and the upgrade stops.
 
-use super::program::{Program, digest, hash};
-use super::server::{Server, context};
-use super::targets::ExistingMesh;
+use super::program::{Program, hash};
+use super::server::Server;
+use super::upgrader::Vouching;
 use crate::agreement::{Agreement, Answers};
 use crate::ask::{MeshAccess, query_all};
 use crate::commands::shared::change::holds_nothing;
@@ -15,7 +15,6 @@ use crate::output::note;
 use crate::progress;
 use crate::submit::Submitter;
 use crate::words::now_unix_ms;
-use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use stead_deploy::servers::steps::{self, File};
@@ -40,10 +39,9 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn run(
     servers: &mut [Server],
     program: &Program,
-    existing: &ExistingMesh,
-    directory: &Path,
+    access: &MeshAccess,
+    vouching: Vouching,
 ) -> Result<(), Failure> {
-    let access = context(existing, directory)?;
     let mut left: Vec<&mut Server> =
         servers.iter_mut().filter(|server| server.survey.fact("program") != program.hash).collect();
     if let Some(stopped) = left.iter().find(|server| !server.survey.runs_stead()) {
@@ -60,7 +58,7 @@ pub(crate) async fn run(
     }
     let mut announced = false;
     while !left.is_empty() {
-        let answers = query_all(&access, ASK_WITHIN).await;
+        let answers = query_all(access, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
         if !agreement.quorum {
             return Err(Failure::NoQuorum(
@@ -73,17 +71,14 @@ pub(crate) async fn run(
                 unknown.target.name
             )));
         }
-        if agreement.state().is_some_and(|state| !state.baselines.of.is_empty())
-            && !std::mem::replace(&mut announced, true)
-        {
-            order(&access, Act::ExpectFiles([&program.bytes, UNIT_TEXT.as_bytes()].map(digest).into()))
-                .await?;
+        if vouching == Vouching::Announce && !std::mem::replace(&mut announced, true) {
+            order(access, Act::ExpectFiles(program.digests().into())).await?;
         }
         let idle = left
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
         let server = left.remove(idle.unwrap_or(0));
-        upgrade_server(server, program, &access, &answers).await?;
+        upgrade_server(server, program, access, &answers).await?;
     }
     Ok(())
 }

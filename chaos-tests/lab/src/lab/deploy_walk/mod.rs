@@ -28,6 +28,8 @@ pub const NAMES: [&str; 4] = ["a", "b", "c", "w"];
 const ADDRESS: &str = "10.83.0.100";
 /// More than the number of ssh commands in a deployment.
 const CUTS_MAX: u32 = 400;
+/// Ample for the first scan of a restarted agent.
+const REPORTED_WITHIN: Duration = Duration::from_secs(120);
 
 const SITE: &str = "[service.web]\ncheck = { http = \"http://127.0.0.1:80/health\" }\n\n[endpoint.www]\n\
      address = \"10.83.0.100\"\nports = [80]\nservices = [\"web\"]\ndriver = \"vip\"\n";
@@ -330,7 +332,39 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
             hosts.logs()
         );
     }
+    upgrade_as_caretaker(&hosts)?;
     Ok(Upgraded { took, outage, broken })
+}
+
+/// A caretaker has only a context and a key. The program that they install is reported until an admin accepts it.
+fn upgrade_as_caretaker(hosts: &Hosts) -> anyhow::Result<()> {
+    let admin = "mesh/operator/mesh.toml";
+    let added = hosts.stead(&[
+        "operator",
+        "add",
+        "bob",
+        "--role",
+        "caretaker",
+        "--out",
+        "bob",
+        "--context",
+        admin,
+    ])?;
+    ensure!(added.status.success(), "{added:?}");
+    fs::write(hosts.directory.join("bobs"), [fs::read(&hosts.program)?, b"of bob".into()].concat())?;
+    let upgrade = ["deploy", "c", "--upgrade", "--yes", "--program", "bobs", "--context", "bob/mesh.toml"];
+
+    let upgraded = hosts.stead(&[&upgrade[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat())?;
+
+    ensure!(upgraded.status.success() && text(&upgraded.stdout).contains("`stead accept c`"), "{upgraded:?}");
+    ensure!(hosts.on("c", "tail -c 6 /usr/local/bin/stead")? == "of bob", "c was not upgraded");
+    let end = Instant::now() + REPORTED_WITHIN;
+    while !text(&hosts.stead(&["status", "--context", admin])?.stdout).contains("On c, /usr/local/bin/stead")
+    {
+        ensure!(Instant::now() < end, "the baselines trust a caretaker's program\n{}", hosts.logs());
+        std::thread::sleep(Duration::from_millis(200)); // poll interval
+    }
+    Ok(())
 }
 
 /// A program that prints a version, but fails as an agent.

@@ -1,0 +1,148 @@
+//! The operator who upgrades a mesh: with which key, and whether the baselines will trust the new program.
+//!
+//! **Invariant.** Only an admin vouches for a program. The servers report a caretaker's as a changed file, until an admin
+//! accepts it.
+
+use super::args::DeployArgs;
+use super::program::Program;
+use super::server::{Server, context};
+use super::targets::{ExistingMesh, context_file};
+use crate::agreement::Agreement;
+use crate::commands::admit;
+use crate::commands::shared::session::{Global, Session};
+use crate::exit::Failure;
+use crate::output::Output;
+use std::path::{Path, PathBuf};
+use stead_proto::host::baseline::Digest;
+use stead_proto::id::{ClusterId, PublicKey};
+use stead_proto::roster::OperatorRole;
+use stead_proto::state::State;
+
+pub(super) struct Upgrader {
+    pub(super) session: Session,
+    pub(super) context_file: PathBuf,
+    pub(super) cluster: ClusterId,
+    /// Encoded.
+    pub(super) genesis: Vec<u8>,
+}
+
+/// What the checks of system files need to hear about the new program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Vouching {
+    /// There are no baselines, or an admin has deployed this program before.
+    Unneeded,
+    /// This operator announces it first.
+    Announce,
+    /// An admin has to accept it afterwards.
+    LeftToAdmin,
+}
+
+impl Upgrader {
+    /// Only the operator who has deployed a mesh has its directory. The others have a context, like for any command.
+    pub(super) async fn open(
+        args: &DeployArgs,
+        global: &Global,
+        output: Output,
+        existing: Option<ExistingMesh>,
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        let names_own_key = |existing: &ExistingMesh| {
+            let named = global.context.as_ref().and_then(|_| Session::context(global).ok());
+            args.out.is_none() && named.is_some_and(|context| context.cluster == existing.context.cluster)
+        };
+        match existing {
+            Some(existing) if !names_own_key(&existing) => Ok(Self {
+                session: Session::with(context(&existing, directory)?, output, global),
+                context_file: context_file(directory),
+                cluster: existing.context.cluster,
+                genesis: existing.bytes,
+            }),
+            None if args.out.is_some() => {
+                Err(Failure::Usage(format!("cannot upgrade: there is no mesh in {}", directory.display())))
+            }
+            Some(_) | None => Self::of_context(Session::open(global, output)?).await,
+        }
+    }
+
+    /// Fails if this operator may not upgrade.
+    pub(super) async fn vouching(&self, program: &Program) -> Result<Vouching, Failure> {
+        let key = self.session.submitter()?.operator.public();
+        let answers = self.session.ask().await;
+        // Without an answer the upgrade stops anyway, and says why.
+        let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Announce) };
+        Vouching::of(state, &key, &program.digests())
+    }
+
+    async fn of_context(session: Session) -> Result<Self, Failure> {
+        let cluster = session.submitter()?.cluster;
+        let genesis = admit::genesis(&session, &session.ask().await, cluster).await.map_err(|_| {
+            Failure::NoQuorum(
+                "cannot upgrade: no server of the mesh answers. `stead status` shows why".into(),
+            )
+        })?;
+        let context_file = session.context_file().map(Path::to_owned).unwrap_or_default();
+        Ok(Self { session, context_file, cluster, genesis })
+    }
+}
+
+impl Vouching {
+    /// To be added to the question before the upgrade.
+    pub(super) const fn warning(self) -> &'static str {
+        match self {
+            Self::LeftToAdmin => {
+                " You are not an admin, so each server will report the new program as a changed file, until an admin accepts it."
+            }
+            Self::Unneeded | Self::Announce => "",
+        }
+    }
+
+    pub(super) fn next_steps(self, servers: &[Server]) -> Vec<String> {
+        let upgraded =
+            servers.iter().filter(|server| self == Self::LeftToAdmin && !server.changed.is_empty());
+        let step = |server: &Server| {
+            format!(
+                "Ask an admin to run `stead accept {0}`. Until then, {0} reports the new program as a changed file.",
+                server.target.name
+            )
+        };
+        upgraded.map(step).collect()
+    }
+
+    fn of(state: &State, operator: &PublicKey, files: &[Digest]) -> Result<Self, Failure> {
+        let is_trusted = files.iter().all(|file| state.baselines.deployed.contains(file));
+        match state.operators.get(operator).map(|operator| operator.role) {
+            None | Some(OperatorRole::Viewer) => Err(Failure::Failed(
+                "an upgrade needs the role caretaker or admin. Nothing was changed.".into(),
+            )),
+            Some(OperatorRole::Admin | OperatorRole::Caretaker) if state.baselines.of.is_empty() => {
+                Ok(Self::Unneeded)
+            }
+            Some(OperatorRole::Admin) => Ok(Self::Announce),
+            Some(OperatorRole::Caretaker) => Ok(if is_trusted { Self::Unneeded } else { Self::LeftToAdmin }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use stead_proto::id::NodeId;
+    use stead_proto::roster::Operator;
+
+    #[test]
+    fn an_admin_vouches_for_a_program_and_a_caretaker_upgrades_without_that() {
+        let mut state = Agreement::of(&sample::healthy()).state().unwrap().clone();
+        state.baselines.of.insert(NodeId(1), Default::default());
+        state.baselines.deployed = vec![[1; 32]];
+        let mut vouching = |role, program| {
+            let key = PublicKey([9; 32]);
+            state.operators.insert(key, Operator { name: sample::name("bob"), role, serial: 0 });
+            Vouching::of(&state, &key, &[program]).ok()
+        };
+        assert_eq!(vouching(OperatorRole::Admin, [2; 32]), Some(Vouching::Announce));
+        assert_eq!(vouching(OperatorRole::Caretaker, [2; 32]), Some(Vouching::LeftToAdmin));
+        assert_eq!(vouching(OperatorRole::Caretaker, [1; 32]), Some(Vouching::Unneeded));
+        assert_eq!(vouching(OperatorRole::Viewer, [1; 32]), None);
+    }
+}
