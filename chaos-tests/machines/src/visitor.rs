@@ -1,7 +1,7 @@
 //! A visitor on the laptop who reads a page and writes, in turn. Like a browser, he verifies the certificate, tries each address
 //! of the name, and never repeats a request.
 
-use crate::host::until;
+use crate::host::{output_of, until};
 use crate::laptop::{HOST, Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
 use crate::sites::Site;
@@ -61,9 +61,11 @@ impl Visitor {
     /// Prints the visits since the last report, and returns those that failed.
     pub(crate) fn report(&mut self, during: &str) -> Vec<String> {
         let visits = self.visits.get(self.reported..).unwrap_or_default();
+        // A pause may have begun with the last visit before these.
+        let pause = longest_pause(self.visits.get(self.reported.saturating_sub(1)..).unwrap_or_default())
+            .as_secs_f64();
         self.reported = self.visits.len();
         let failures: Vec<String> = visits.iter().filter_map(|visit| visit.result.clone().err()).collect();
-        let pause = longest_pause(visits).as_secs_f64();
         println!(
             "{during}: {} of {} requests failed; at most {pause:.1} s between two answers",
             failures.len(),
@@ -129,7 +131,7 @@ fn request(shell: &Shell, site: &Site, text: Option<&str>) -> anyhow::Result<Str
         ]),
         None => curl.arg(format!("https://{HOST}/")),
     };
-    let printed = crate::host::output_of(&mut curl)?;
+    let printed = output_of(&mut curl)?;
     let (page, last_line) = printed.rsplit_once('\n').context("curl prints a last line")?;
     let (status, server) = last_line.split_once(' ').context("curl prints a status")?;
     ensure!(status == if text.is_some() { "302" } else { "200" }, "status {status} from {server:?}");

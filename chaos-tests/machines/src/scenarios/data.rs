@@ -57,8 +57,8 @@ fn protect_data(world: &mut World, laptop: &Laptop, site: &Site) -> anyhow::Resu
         site.uploads
     ))?;
     laptop.enter("stead apply site.toml")?;
-    laptop.enter("stead database replace main --on web2")?;
     laptop.wait_for_status(PRIMARY, "web1")?;
+    laptop.enter("stead database replace main --on web2")?;
     for server in ["web1", "web2"] {
         world.machine(server)?.shell()?.run(site.use_relay)?;
     }
