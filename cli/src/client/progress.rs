@@ -1,10 +1,14 @@
 //! Shows a progress line for operations that take longer than a second.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 const AFTER: Duration = Duration::from_secs(1);
+
+/// Whether the cursor stands at the end of a progress line.
+static IS_SHOWN: AtomicBool = AtomicBool::new(false);
 
 /// Awaits `work`. On a terminal, a temporary line shows the elapsed seconds.
 pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
@@ -16,7 +20,7 @@ pub(crate) async fn during_steps<T>(what: impl Fn() -> String, work: impl Future
     if !io::stderr().is_terminal() {
         return work.await;
     }
-    let mut line = ProgressLine(false);
+    let line = ProgressLine;
     let begun = Instant::now();
     let mut ticks = interval_at(begun + AFTER, AFTER);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -29,20 +33,25 @@ pub(crate) async fn during_steps<T>(what: impl Fn() -> String, work: impl Future
     }
 }
 
+/// Makes room for another line on standard error. The progress returns within a second.
+pub(crate) fn erase() {
+    if IS_SHOWN.swap(false, Ordering::Relaxed) {
+        let _ = write!(io::stderr().lock(), "\r\x1b[K");
+    }
+}
+
 /// Erased on drop, including after Ctrl-C.
-struct ProgressLine(bool);
+struct ProgressLine;
 
 impl ProgressLine {
-    fn show(&mut self, what: &str, seconds: u64) {
+    fn show(&self, what: &str, seconds: u64) {
         let _ = write!(io::stderr().lock(), "\r{what} … {seconds} s\x1b[K");
-        self.0 = true;
+        IS_SHOWN.store(true, Ordering::Relaxed);
     }
 }
 
 impl Drop for ProgressLine {
     fn drop(&mut self) {
-        if self.0 {
-            let _ = write!(io::stderr().lock(), "\r\x1b[K");
-        }
+        erase();
     }
 }

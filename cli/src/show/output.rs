@@ -103,6 +103,7 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
 
 /// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
+    crate::progress::erase();
     // A closed standard error is not an error.
     let _ = writeln!(io::stderr().lock(), "{}", printable(text, Paint::Colour));
 }
