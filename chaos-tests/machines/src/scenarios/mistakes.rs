@@ -12,6 +12,7 @@ ca = 'https://ca.example.org:14000/dir'
 ca_root_file = '/etc/ssl/ca-root.pem'
 ";
 const RIGHT_URL: &str = "http://127.0.0.1:80/";
+const OTHER_RIGHT_URL: &str = "http://127.0.0.1:80/health";
 const WRONG_URL: &str = "http://127.0.0.1:8080/";
 
 pub(super) fn late_token(world: &mut World) -> anyhow::Result<()> {
@@ -56,14 +57,14 @@ pub(super) fn wrong_check(world: &mut World) -> anyhow::Result<()> {
     };
     let nginx_before = nginx()?;
     laptop.write_site()?;
-    for command in [DEPLOY, "stead apply site.toml"] {
+    for (command, corrected) in [(DEPLOY, RIGHT_URL), ("stead apply site.toml", OTHER_RIGHT_URL)] {
         laptop.edit_site(RIGHT_URL, WRONG_URL)?;
         let screen = laptop.try_to_enter(command)?;
         ensure!(
             screen.exit_code != Some(0) && screen.text.contains("8080"),
             "`{command}` does not refuse the wrong check"
         );
-        laptop.edit_site(WRONG_URL, RIGHT_URL)?;
+        laptop.edit_site(WRONG_URL, corrected)?;
         laptop.enter(command)?;
         visitor.check_undisturbed(&format!("during `{command}`"), "web1")?;
     }
