@@ -6,14 +6,16 @@ use crate::host::output_of;
 use crate::machine::Machine;
 use anyhow::ensure;
 
+/// The modules are loaded at the boot, because under emulation that would exceed the agent's deadline for `nft`.
 const BOOT: &str = r#"
     printf 'auto eth0\niface eth0 inet static\n  address 10.90.%s.2/24\n  gateway 10.90.%s.1\n' "$N" "$N" > "$ROOT/etc/network/interfaces"
     echo '/dev/vda / ext4 defaults 0 0' > "$ROOT/etc/fstab"
+    printf '%s\n' nf_tables nft_ct nft_limit nft_reject_inet nft_socket nft_tproxy nft_synproxy sch_ingress cls_bpf > "$ROOT/etc/modules"
     mkfs.ext4 -q -d "$ROOT" "$ROOT.disk" 8G
     ip tuntap add "p$N" mode tap
     ip addr add "10.90.$N.1/24" dev "p$N"
     ip link set "p$N" up
-    qemu-system-x86_64 -daemonize -display none -accel tcg -cpu max -m 1024 -serial "file:$ROOT.console" \
+    qemu-system-x86_64 -daemonize -display none -accel tcg -cpu Nehalem -smp 2 -m 1024 -serial "file:$ROOT.console" \
         -kernel "$ROOT/vmlinuz" -initrd "$ROOT/initrd.img" -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet' \
         -drive "file=$ROOT.disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
         -nic "tap,ifname=p$N,script=no,downscript=no,model=virtio-net-pci""#;

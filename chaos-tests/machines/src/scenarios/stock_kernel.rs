@@ -28,7 +28,8 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.edit_site(SLOW_LEASE.0, SLOW_LEASE.1)?;
     laptop.enter(DEPLOY)?;
     laptop.check_firewalls(&SERVERS)?;
-    laptop.wait_for("stead status")?;
+    // The first calls of nft may time out under emulation, and the agent repeats them.
+    laptop.wait_for("stead status && stead doctor")?;
     for command in ["stead status", "stead doctor"] {
         let screen = laptop.enter(command)?;
         ensure!(
