@@ -20,7 +20,7 @@ use stead_sim::tally::sums;
 use stead_tidy::{blocks, code_spans, commands_in, fenced, inline, words};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
+    stead_run::repository().to_owned()
 }
 
 fn read(path: &str) -> String {
