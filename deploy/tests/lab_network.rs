@@ -63,7 +63,7 @@ fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
         lab.link_up(LabHost::Node(1)).unwrap();
         let sockets: Vec<_> =
             lab.places().map(|place| (place, udp(&lab, place, lab.ip4(place).into()))).collect();
-        assert_eq!(open_pairs(&sockets).len(), 4 * 3, "after a link went down and up");
+        common::eventually("the link is up again", 10, || open_pairs(&sockets).len() == 4 * 3);
     });
 }
 

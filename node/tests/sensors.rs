@@ -550,7 +550,8 @@ fn dropped_sensors_leave_nothing_behind_and_others_programs_alone() {
                 Hook::Clsact => assert!(filters().contains("sensor_egress"), "{}", filters()),
             }
             drop(sensors);
-            assert_eq!(attached(), [1, 1], "the gate stays");
+            // A program that another test is starting holds a copy of each descriptor for a moment.
+            wait_for("only the gate to stay", || attached() == [1, 1]);
             assert_eq!(filters(), "");
             let tables = Command::new("nft").args(["list", "tables"]).output().unwrap();
             assert_eq!(String::from_utf8_lossy(&tables.stdout), "");
