@@ -50,6 +50,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "chaos-tests/lab",
         &[
+            "stead-run",
             "stead-proto",
             "stead-node",
             "stead-deploy",

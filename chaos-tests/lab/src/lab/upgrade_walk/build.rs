@@ -16,7 +16,7 @@ pub fn build(source: &Path, commit: &str, target: &Path) -> anyhow::Result<PathB
     }
     run(Command::new("git").current_dir(&tree).args(["fetch", "--quiet", "origin"]))?;
     run(Command::new("git").current_dir(&tree).args(["checkout", "--quiet", "--force", "--detach", commit]))?;
-    let mut cargo = Command::new("cargo");
+    let mut cargo = stead_run::outside_cargo("cargo");
     cargo.current_dir(&tree).env("CARGO_TARGET_DIR", target).args([
         "build",
         "--locked",
