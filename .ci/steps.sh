@@ -2,6 +2,8 @@
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TERM_COLOR=never
+# Tests with real agents mostly wait, so two cores have room for four of them.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}
 tier=.ci/$(basename "$0")
 scratch=$(mktemp -d)
 touch "$scratch/tests"

@@ -65,7 +65,7 @@ fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
     assert!(!rules_of_all().contains("stead_shield"), "nothing is left behind");
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn toggling_the_proxy_fails_no_request_or_download() {
     site(|bench| assert_no_disruption(bench, "no firewall, no flood", false));

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use stead_proto::incident::IncidentKind;
+use stead_test_needs::is_long_run;
 
 use crate::external_checks::{demoted, known, state, told};
 use crate::world::home;
@@ -37,9 +38,11 @@ fn a_stolen_key_moves_no_server() {
 fn an_ssh_server_is_checked_once_in_three_minutes_by_all_peers_together() {
     let (mut world, holder) = known(5);
     world.outside.ssh_looks.clear();
-    world.run_ms(3_600_000);
+    let minutes = if is_long_run() { 60 } else { 12 };
+    world.run_ms(minutes * 60_000);
     let looks: Vec<_> = world.outside.ssh_looks.iter().filter(|(_, node)| *node == holder).collect();
     let closest = looks.windows(2).map(|pair| pair[1].0.since(pair[0].0).as_ms()).min().unwrap();
     assert!(closest >= 180_000, "{closest} ms");
-    assert!((15..=20).contains(&looks.len()), "{} looks in an hour", looks.len());
+    let count = u64::try_from(looks.len()).unwrap();
+    assert!((minutes / 4..=minutes / 3).contains(&count), "{count} looks in {minutes} minutes");
 }

@@ -12,7 +12,7 @@ use stead_test_attribute::needs;
 /// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
-#[needs(root, "nft")]
+#[needs(release_tier, root, "nft")]
 #[test]
 fn no_fault_causes_an_isolation_and_a_hostile_node_is_still_isolated_afterwards() {
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();

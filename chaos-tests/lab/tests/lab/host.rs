@@ -52,7 +52,7 @@ fn the_firewall_outlasts_other_programs_and_its_agent_and_bans_only_attackers() 
     firewall::guessed_passwords(&mut lab).unwrap();
 }
 
-#[needs(root, "nft", "sshd")]
+#[needs(release_tier, root, "nft", "sshd")]
 #[test]
 fn a_lockout_an_unnamed_port_and_an_sshd_that_admits_everybody_are_notified() {
     let mut lab = HostLab::begin_in_public(env!("CARGO_BIN_EXE_stead_under_test"), "/".as_ref()).unwrap();

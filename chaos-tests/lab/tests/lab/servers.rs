@@ -17,7 +17,7 @@ fn walk<T>(play: impl FnOnce(&Path, &Path) -> anyhow::Result<T>) -> T {
     play(Path::new(PROGRAM), directory.path()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen")]
 #[test]
 fn three_servers_and_a_witness_become_a_mesh_and_a_second_run_changes_nothing() {
     let (first, again) = walk(first_walk);
@@ -50,7 +50,7 @@ fn two_operators_at_once_make_one_mesh() {
     walk(two_operators);
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen", "named")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen", "named")]
 #[test]
 fn two_rented_servers_and_a_domain_take_the_commands_of_the_readme() {
     let took = walk(domain_walk);

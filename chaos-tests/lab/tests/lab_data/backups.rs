@@ -58,7 +58,7 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
     });
 }
 
-#[needs(root, "pg_lsclusters", "restic")]
+#[needs(release_tier, root, "pg_lsclusters", "restic")]
 #[test]
 fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
     run(|lab| {

@@ -38,7 +38,7 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
     });
 }
 
-#[needs(root, "pg_lsclusters", "dockerd", "restic")]
+#[needs(release_tier, root, "pg_lsclusters", "dockerd", "restic")]
 #[test]
 fn a_database_in_a_container_fails_over_and_is_backed_up() {
     run(|lab| {

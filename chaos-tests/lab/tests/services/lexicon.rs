@@ -82,25 +82,25 @@ fn linode_follows() {
     follows::<Linode>("linode4", "auth_token", |account| &mut account.zone);
 }
 
-#[needs("lexicon")]
+#[needs(release_tier, "lexicon")]
 #[test]
 fn conoha_follows() {
     follows::<ByLexicon>("conoha", "auth_token", |account| &mut account.zone);
 }
 
-#[needs("lexicon")]
+#[needs(release_tier, "lexicon")]
 #[test]
 fn gandi_follows() {
     follows::<ByLexicon>("gandi", "auth_token", |account| &mut account.zone);
 }
 
-#[needs("lexicon")]
+#[needs(release_tier, "lexicon")]
 #[test]
 fn sakuracloud_follows() {
     follows::<ByLexicon>("sakuracloud", "auth_secret: xyz\nauth_token", |account| &mut account.zone);
 }
 
-#[needs("lexicon")]
+#[needs(release_tier, "lexicon")]
 #[test]
 fn ovh_follows() {
     follows::<ByLexicon>(
