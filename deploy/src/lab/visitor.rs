@@ -36,6 +36,8 @@ pub struct Route {
     pub interval: Duration,
     /// From the first SYN to the end of the response.
     pub timeout: Duration,
+    /// A shorter limit for the handshake alone. The kernel answers a SYN, so this tells a dropped packet from a slow site.
+    pub connect_timeout: Option<Duration>,
     /// The limit on stored records.
     pub visits_max: usize,
 }
@@ -45,7 +47,7 @@ impl Route {
     #[must_use]
     pub fn to(to: SocketAddr) -> Self {
         let (interval, timeout) = (Duration::from_millis(5), Duration::from_millis(250));
-        Self { to, path: "/".into(), interval, timeout, visits_max: 1_000_000 }
+        Self { to, path: "/".into(), interval, timeout, connect_timeout: None, visits_max: 1_000_000 }
     }
 }
 
@@ -203,7 +205,8 @@ async fn visit(route: Arc<Route>, visit_log: &Arc<Mutex<VisitLog>>, mut stopped:
 
 async fn ask(route: &Route, request: &str) -> (Outcome, Option<TcpStream>) {
     let deadline = Deadline::now() + route.timeout;
-    let mut stream = match timeout_at(deadline, TcpStream::connect(route.to)).await {
+    let connected_by = route.connect_timeout.map_or(deadline, |timeout| Deadline::now() + timeout);
+    let mut stream = match timeout_at(connected_by, TcpStream::connect(route.to)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return (outcome_of(&error), None),
         Err(_) => return (Outcome::Timeout, None),

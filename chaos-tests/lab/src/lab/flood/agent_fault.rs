@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 use stead_deploy::lab::{now, outage};
 use stead_proto::time::{Instant, Span};
+use stead_test_needs::time_limit_ms;
 
 use super::flooder::Way;
 use super::incident;
@@ -24,8 +25,8 @@ use super::victim::{OPEN, SILENT};
 
 /// Flood duration before the fault: well after throttling starts.
 const BEFORE: Span = Span::from_ms(2_000);
-/// Flood duration after the fault: the dead-man timer, plus time to observe the limit.
-const AFTER: Span = Span::from_ms(4_500);
+/// Flood duration after the fault: the dead-man timer, plus time to observe the limit. A restarted agent must be back within it.
+const AFTER: Span = Span::from_ms(time_limit_ms(4_500));
 /// How long the agent is gone before it is started again.
 const GONE: Span = Span::from_ms(1_500);
 
@@ -85,7 +86,7 @@ pub struct AgentFaultRun {
 }
 
 /// The dead-man timer runs for 3 s from before the fault. The rest is margin for a busy machine.
-const LIMITED_MS_MAX: u64 = 3_200;
+const LIMITED_MS_MAX: u64 = time_limit_ms(3_200);
 /// Tolerance between the incident's count and the flooder's. It covers the ticks before detection.
 const COUNT_ERROR_PER_MILLE_MAX: u64 = 50;
 
@@ -278,7 +279,7 @@ mod tests {
             !answered.reached(&struck(Some(2_900), Some(7_000), 0)),
             "legitimate traffic must not open an incident"
         );
-        assert!(!answered.reached(&struck(Some(3_201), None, 0)));
+        assert!(!answered.reached(&struck(Some(LIMITED_MS_MAX + 1), None, 0)));
         assert!(of(Stream::Fresh).reached(&struck(Some(0), None, 0)));
         assert!(
             !of(Stream::Fresh).reached(&struck(Some(40), None, 0)),

@@ -18,6 +18,7 @@ use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::guard::{GuardPolicy, Rate};
 use stead_proto::incident::IncidentKind;
 use stead_proto::time::{Instant, Span};
+use stead_test_needs::{time_limit, time_limit_ms};
 
 use super::flooder::{self, Order, Sent};
 use super::incident::{self, FloodTotals};
@@ -38,7 +39,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 const LIST_DEAD_MAN_TIMER: [&str; 5] = ["list", "set", "netdev", "stead_guard_2", "licence"];
 /// How long a flooder may go on beyond its time.
 const OVERTIME: Duration = Duration::from_secs(10);
-/// How long a request may take. A dropped SYN is repeated after a second, so it fails. A pause of a busy machine does not.
+/// How long a request may take. A dropped SYN is repeated after a second, so it fails. In a debug build, only the handshake is held to this.
 const VISIT_TIMEOUT: Span = Span::from_ms(900);
 
 /// A mesh, a victim and visitors.
@@ -82,7 +83,8 @@ impl FloodLab {
     pub fn begin(program: &Path, directory: &Path) -> anyhow::Result<Self> {
         let cast = LabMeshSpec {
             nodes: NODES,
-            lease_ms: 350,
+            // A lease that a busy machine lets expire would move the site, and the flood would be blamed.
+            lease_ms: time_limit_ms(350).try_into()?,
             program: program.into(),
             directory: directory.into(),
             gate: None,
@@ -222,8 +224,12 @@ impl FloodLab {
 
     /// A visitor of the site at one of its addresses.
     pub(super) fn visit(&self, to: IpAddr) -> anyhow::Result<Visitor> {
-        let timeout = Duration::from_millis(VISIT_TIMEOUT.as_ms());
-        Ok(Visitor::start(&self.stage.lab, Route { timeout, ..Route::to(SocketAddr::new(to, SITE_PORT)) })?)
+        let route = Route {
+            timeout: time_limit(VISIT_TIMEOUT.as_ms()),
+            connect_timeout: Some(Duration::from_millis(VISIT_TIMEOUT.as_ms())),
+            ..Route::to(SocketAddr::new(to, SITE_PORT))
+        };
+        Ok(Visitor::start(&self.stage.lab, route)?)
     }
 
     /// Waits until node `i` is unthrottled, its dead-man timer is armed, and it has no open flood incident.
