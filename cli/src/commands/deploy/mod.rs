@@ -300,7 +300,7 @@ impl Deployment<'_> {
     }
 
     fn session(&self, existing: &ExistingMesh) -> Result<Session, Failure> {
-        Ok(Session::with(context(existing, &self.directory)?, *self.output, self.global))
+        Ok(Session::with(context(existing, &self.directory)?, *self.output, self.global).patient())
     }
 
     fn record_destinations(&self, context_file: &Path) {

@@ -9,7 +9,7 @@
 
 use super::change::{confirm, failure, order, submit, until};
 use super::inspections;
-use super::session::{Session, settled_state};
+use super::session::{ASK_PATIENTLY_WITHIN, Session, settled_state};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::Failure;
 use crate::output::note;
@@ -197,7 +197,7 @@ async fn verify(
         };
         confirm(&format!("This machine cannot test SSH on {}. {then}", list(&untested)), yes).await?;
     }
-    let answers = session.ask().await;
+    let answers = progress::during("asking all servers", session.ask_within(ASK_PATIENTLY_WITHIN)).await;
     let (before, now) = (Agreement::of(before), Agreement::of(&answers));
     for (id, Server { name, .. }) in servers {
         let seen = now.status_of(*id).and_then(|status| status.own.firewall.as_ref());

@@ -22,6 +22,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 const GLOBAL_HEADING: &str = "Options of every command";
 
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
+/// For a step of a long change, which would be left half done if it took a slow answer for none.
+pub(crate) const ASK_PATIENTLY_WITHIN: Duration = Duration::from_secs(6);
 /// How long to wait for the majority to catch up with the most advanced voter. Also bounds the delay from a
 /// lying voter.
 const CATCH_UP_WITHIN: Duration = Duration::from_millis(1_000);
@@ -56,6 +58,8 @@ pub(crate) struct Session {
     pub(crate) output: Output,
     context_file: Option<PathBuf>,
     timeout: Option<Duration>,
+    /// How long [`Session::ask`] waits without `--timeout`.
+    ask_within: Duration,
     under_way: AtomicBool,
     /// Set once an operator command is committed.
     changed: AtomicBool,
@@ -89,10 +93,16 @@ impl Session {
             output,
             context_file: None,
             timeout: global.timeout,
+            ask_within: ASK_WITHIN,
             under_way: AtomicBool::new(false),
             changed: AtomicBool::new(false),
             handles_signals: AtomicBool::new(false),
         }
+    }
+
+    /// Waits longer for a silent server, as a deployment must.
+    pub(crate) fn patient(self) -> Self {
+        Self { ask_within: ASK_PATIENTLY_WITHIN, ..self }
     }
 
     /// Loads the context without reading the operator's key.
@@ -111,7 +121,7 @@ impl Session {
     /// A change is acknowledged when the leader has applied it; followers apply it with the leader's next
     /// message. Without the retry, a query right after a change could show the old state.
     pub(crate) async fn ask(&self) -> Answers {
-        let within = self.timeout.unwrap_or(ASK_WITHIN);
+        let within = self.timeout.unwrap_or(self.ask_within);
         let asked = async {
             let end = Instant::now() + CATCH_UP_WITHIN.min(within);
             loop {
