@@ -110,6 +110,9 @@ pub fn main(arguments: Arguments) -> anyhow::Result<()> {
         let (faults, seeds, cluster_hours) = (sum.faults.clone(), runs, found.cluster_hours());
         Row { lane: "cores".into(), seeds, cluster_hours, faults, violations }.enter(file)?;
     }
+    for (seed, why) in failures.iter().skip(1) {
+        writeln!(stderr(), "seed {seed}: {why}")?;
+    }
     match failures.first() {
         None => Ok(()),
         Some((seed, why)) => {

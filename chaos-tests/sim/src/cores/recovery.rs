@@ -141,9 +141,13 @@ impl World {
             return;
         }
         let before = (self.holders(), self.checker.takeovers(), self.checker.leaders);
+        let leader = self.leader().map(|leadership| leadership.node);
         self.run(self.now + RESTS);
         let after = (self.holders(), self.checker.takeovers(), self.checker.leaders);
-        if before != after {
+        // The primary may follow the holder this late. If that node leads, it then steps down, once.
+        let is_primary = self.state.databases.values().any(|record| Some(record.primary) == leader);
+        let has_stepped_down = is_primary && after == (before.0.clone(), before.1, before.2 + 1);
+        if before != after && !has_stepped_down {
             let what = format!(
                 "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"
             );
