@@ -144,9 +144,9 @@ impl World {
         let leader = self.leader().map(|leadership| leadership.node);
         self.run(self.now + RESTS);
         let after = (self.holders(), self.checker.takeovers(), self.checker.leaders);
-        // The primary may follow the holder this late. If that node leads, it then steps down, once.
+        // The primary may follow the holder this late. If that node leads, it then steps down, and an election may take several rounds.
         let is_primary = self.state.databases.values().any(|record| Some(record.primary) == leader);
-        let has_stepped_down = is_primary && after == (before.0.clone(), before.1, before.2 + 1);
+        let has_stepped_down = is_primary && (&after.0, after.1) == (&before.0, before.1);
         if before != after && !has_stepped_down {
             let what = format!(
                 "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"

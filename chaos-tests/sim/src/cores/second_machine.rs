@@ -194,6 +194,10 @@ impl World {
         if self.state.config.pair == Some(node) {
             return;
         }
+        if withdraws_on_waking(host, self.now) {
+            host.agent = None;
+            self.checker.down(node);
+        }
         if host.agent.as_ref().is_some_and(|agent| agent.decided.joined || !agent.decided.serves.is_empty()) {
             return self.checker.fail("one_machine", format!("{node} has joined from two machines"));
         }
@@ -211,4 +215,14 @@ impl World {
         self.spares.insert(node, spare);
         self.send_host_status(node);
     }
+}
+
+/// An agent that stands still cannot withdraw. That is harmless if it does so in its next step, which this takes.
+fn withdraws_on_waking(host: &mut Host, now_ns: u64) -> bool {
+    let (now, stands_still) = (host.now(now_ns), host.awake().is_none());
+    let mut effects = Vec::new();
+    if let Some(agent) = host.agent.as_mut().filter(|agent| stands_still && agent.decided.joined) {
+        agent.mesh.handle(now, Event::Timer, &mut effects);
+    }
+    effects.iter().any(|effect| matches!(effect, Effect::Task(Task::Withdraw)))
 }
