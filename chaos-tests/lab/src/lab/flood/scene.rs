@@ -76,7 +76,7 @@ pub struct FloodRun {
 }
 
 impl FloodLab {
-    /// Starts the mesh. Every process runs `program`, which must call [`super::part`].
+    /// Starts the mesh. Every process runs `program`, which must call [`crate::under_test::main`].
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.

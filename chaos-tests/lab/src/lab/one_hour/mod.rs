@@ -1,4 +1,4 @@
-//! The faults of [`crate::absence`] in real time, on deployed servers with real nginx, PostgreSQL, BIND, sshd and
+//! The faults of [`stead_sim::absence`] in real time, on deployed servers with real nginx, PostgreSQL, BIND, sshd and
 //! an ACME CA. Shell scripts stand in for the providers, cloud-init and systemd.
 //!
 //! **Invariant.** During the absence the operator runs no command but the one that applies a wrong configuration.
