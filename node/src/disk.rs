@@ -1,15 +1,40 @@
 //! The room that backups and copies of files leave on a disk, which the site and the agent's store share.
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
+
+use serde::{Deserialize, Serialize};
 
 use stead_proto::limits;
 
 /// Unit tests also run on small disks.
 const FREE_BYTES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_BYTES_MIN };
 const FREE_INODES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_INODES_MIN };
+
+/// What tells that a file has changed, without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    inode: u64,
+    bytes: u64,
+    /// The time of the last change of content or attributes, in Unix nanoseconds. No program can set it.
+    changed_ns: i64,
+}
+
+impl Stamp {
+    pub(crate) fn of(file: &Metadata) -> Self {
+        let changed_ns = file.ctime().saturating_mul(1_000_000_000).saturating_add(file.ctime_nsec());
+        Self { inode: file.ino(), bytes: file.len(), changed_ns }
+    }
+
+    /// Whether any further change would show. The kernel's times have a resolution of up to 10 ms.
+    pub(crate) fn is_settled(self, now_unix_ms: u64) -> bool {
+        u64::try_from(self.changed_ns / 1_000_000)
+            .is_ok_and(|changed_ms| now_unix_ms.abs_diff(changed_ms) > 20)
+    }
+}
 
 /// Fails unless so many bytes can be added to the disk of `file`.
 pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {

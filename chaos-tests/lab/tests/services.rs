@@ -151,6 +151,20 @@ fn cloudflare_follows_and_refuses_a_late_writer() {
 }
 
 #[test]
+fn hetzner_gets_the_time_that_its_actions_take_and_no_needless_one() {
+    let provider = Provider::start(Hetzner::default()).unwrap();
+    provider.with(|project| project.put("A", "www", &["192.0.2.1"], Some(300)));
+    let mut service = follows("hetzner", &provider);
+    let found = service.read().unwrap();
+    let (mut next, _earlier) = (wanted(2, 3, &found), provider.calls());
+    next.addresses.clone_from(&found.addresses);
+    provider.with(|project| project.slowness = 13);
+    assert_eq!(service.replace(&found, &next), Ok(()));
+    let calls = provider.calls();
+    assert!(calls.iter().all(|call| !call.path.contains("/A/")), "{calls:?}");
+}
+
+#[test]
 fn hetzner_follows_and_an_action_counts_once_it_has_ended() {
     let provider = Provider::start(Hetzner::default()).unwrap();
     provider.with(|project| project.put("A", "www", &["192.0.2.1"], Some(300)));

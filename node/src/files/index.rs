@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use stead_proto::codec;
 use stead_proto::files::{Entry, FilePath};
 
-use super::tree::Stamp;
+use crate::disk::Stamp;
 
 /// Entries of the greatest size fill most of a frame.
 const PAGE_ENTRIES_MAX: usize = 250;

@@ -19,9 +19,9 @@ use stead_proto::limits::FILES_MAX;
 use super::index::{Index, Known};
 use super::messages::{Answer, CHUNK_BYTES, Cursor, Question};
 use super::trash::Trash;
-use super::tree::{Partial, Stamp, Tree};
+use super::tree::{Partial, Tree};
 use crate::clock;
-use crate::disk::ensure_room;
+use crate::disk::{Stamp, ensure_room};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";

@@ -4,7 +4,7 @@
 //! So neither that user nor a hostile peer gets at a file outside it.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -13,10 +13,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
 use stead_proto::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 
+use crate::disk::Stamp;
 use crate::sys;
 
 /// Holds the ID of the index that describes this directory.
@@ -32,15 +32,6 @@ pub(crate) struct Tree {
     pub(crate) owner: (u32, u32),
     /// New directories get that of the root.
     mode: u32,
-}
-
-/// What tells that a file has changed, without reading it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stamp {
-    inode: u64,
-    bytes: u64,
-    /// The time of the last change of content or attributes, in Unix nanoseconds. No program can set it.
-    changed_ns: i64,
 }
 
 #[derive(Debug, Default)]
@@ -224,19 +215,6 @@ impl Tree {
 
     fn as_owner<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         sys::with_file_rights_of(self.owner, work)?
-    }
-}
-
-impl Stamp {
-    pub(super) fn of(file: &Metadata) -> Self {
-        let changed_ns = file.ctime().saturating_mul(1_000_000_000).saturating_add(file.ctime_nsec());
-        Self { inode: file.ino(), bytes: file.len(), changed_ns }
-    }
-
-    /// Whether any further change would show. The kernel's times have a resolution of up to 10 ms.
-    pub(super) fn is_settled(self, now_unix_ms: u64) -> bool {
-        u64::try_from(self.changed_ns / 1_000_000)
-            .is_ok_and(|changed_ms| now_unix_ms.abs_diff(changed_ms) > 20)
     }
 }
 

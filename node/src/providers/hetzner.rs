@@ -1,7 +1,7 @@
 //! The Hetzner Cloud client shared by DNS and floating IPs: errors and asynchronous actions.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use ureq::http::{Method, StatusCode};
@@ -11,7 +11,8 @@ use crate::api::{Answer, Api, Failure};
 pub(crate) const URL: &str = "https://api.hetzner.cloud/v1";
 /// The delay before the first poll of an action, and between later polls.
 const POLL: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
-const POLLS_MAX: usize = 10;
+/// Actions on zones take up to 20 s.
+const ACTION_WITHIN: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
 pub(crate) struct Project {
@@ -36,8 +37,8 @@ impl Project {
     /// Starts an action and waits for it, since an accepted action can still fail.
     pub(crate) fn act(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), Failure> {
         let mut answer = self.checked(path, self.api.send(method, path, body)?)?;
-        let [first, then] = POLL;
-        for pause in std::iter::once(first).chain(std::iter::repeat_n(then, POLLS_MAX)) {
+        let ([mut pause, longest], begun) = (POLL, Instant::now());
+        loop {
             let action = answer.get("action").cloned().unwrap_or_default();
             let text = |place: &str| action.pointer(place).and_then(Value::as_str).unwrap_or_default();
             match text("/status") {
@@ -55,10 +56,12 @@ impl Project {
                     "Hetzner returned no action ID, so the result is unknown".into(),
                 ));
             };
-            thread::sleep(pause);
+            if begun.elapsed() >= ACTION_WITHIN {
+                return Err(Failure::Transient("Hetzner has not completed the action in time".into()));
+            }
+            thread::sleep(std::mem::replace(&mut pause, longest));
             answer = self.get(&format!("/actions/{id}"))?;
         }
-        Err(Failure::Transient("Hetzner has not completed the action in time".into()))
     }
 
     /// Checks a permission of the token with a request that changes nothing.

@@ -1,6 +1,7 @@
 //! The state of routing visitors to an endpoint's holder through a DNS service or the provider of a floating
 //! IP.
 
+use crate::codec::versions::is_default;
 use crate::id::Name;
 use crate::plan::Epoch;
 use alloc::string::String;
@@ -13,6 +14,9 @@ pub struct RoutingSeen {
     /// The epoch of the takeover, if the node is the holder.
     pub epoch: Option<Epoch>,
     pub progress: Progress,
+    /// Whether the name points to the holder's own address, because the provider does not route the floating IP.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_fallback: bool,
 }
 
 /// The progress of a routing change.
@@ -32,6 +36,6 @@ pub enum Progress {
     },
     /// The service or the provider fails for this node, with the reason; it may work for another one. The node retries.
     Unable(String),
-    /// A failure that would occur on every node, with the reason. The node retries.
+    /// A failure that another holder would not mend, with the reason. The node retries.
     Blocked(String),
 }

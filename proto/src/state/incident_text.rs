@@ -216,7 +216,8 @@ sentences! {
 
         // Routing by a DNS service or a provider.
         RoutingFailed { host: String, node: String, why: String }
-            = "{node} serves the endpoint, but new visitors of {host} do not reach it: {why}";
+            = "{node} serves the endpoint, but new visitors of {host} do not reach it: {why}"
+            => "{node} serves the endpoint, but cannot make sure that new visitors of {host} reach it: {why}";
         RoutingUnready { host: String, node: String, why: String }
             = "{node} could not take over {host} now: {why}";
         RoutingWorks { host: String } = "new visitors of {host} reach its server, and the other servers could take over";

@@ -148,6 +148,7 @@ fn report() -> Report {
         endpoint: name(number),
         epoch: Some(EPOCH),
         progress: Progress::Unable(text()),
+        is_fallback: true,
     };
     let mut report = Report {
         from: NODE,

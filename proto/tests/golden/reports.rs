@@ -47,7 +47,7 @@ fn progress() -> [(&'static str, Progress); 5] {
 
 fn routing_seen() -> RoutingSeen {
     let [.., (_, progress)] = progress();
-    RoutingSeen { endpoint: name("www"), epoch: Some(epoch(70_000, 1)), progress }
+    RoutingSeen { endpoint: name("www"), epoch: Some(epoch(70_000, 1)), progress, is_fallback: false }
 }
 
 /// A report with the fields of later versions.
@@ -189,6 +189,8 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add_all("outside::Ssh", ssh(), limit);
     samples.add_all("routing::Progress", progress(), limit);
     samples.add("routing::RoutingSeen", routing_seen(), limit);
+    let fallback = RoutingSeen { is_fallback: true, ..routing_seen() };
+    samples.add("routing::RoutingSeen::is_fallback", fallback, limit);
     samples.add("report::ConfigSeen", config_seen(), limit);
     samples.add("report::LogSeen", log_seen(), limit);
     samples.add("report::LeaseSeen", lease_seen(), limit);

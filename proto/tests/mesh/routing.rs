@@ -1,11 +1,14 @@
 //! Endpoints whose visitors a DNS service or a provider routes.
 
+use crate::external_checks::demoted;
 use crate::world::{World, settled, www};
 use stead_proto::dns::{self, Dns};
+use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
+use stead_proto::outside::Front;
 use stead_proto::roster::Role;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::Driver;
@@ -14,7 +17,7 @@ use stead_proto::site::Driver;
 pub(crate) fn tell(world: &mut World, node: NodeId, progress: Progress) {
     let mesh = world.nodes[&node].mesh.as_ref().unwrap();
     let epoch = mesh.serving().get(&www()).map(|serving| serving.epoch);
-    world.handle(node, Event::Routing(RoutingSeen { endpoint: www(), epoch, progress }));
+    world.handle(node, Event::Routing(RoutingSeen { endpoint: www(), epoch, progress, is_fallback: false }));
     world.run_ms(1_000);
 }
 
@@ -117,4 +120,32 @@ fn a_witness_without_a_token_is_no_incident() {
     world.run_ms(1_000);
     tell(&mut world, witness, unable());
     assert!(world.state_at(world.log.len()).incidents.open(&IncidentKind::RoutingFailed(www())).is_none());
+}
+
+#[test]
+fn peers_wait_for_a_floating_ip_that_is_being_moved_but_not_for_ever() {
+    let active = Progress::Active { since_unix_ms: 0, took_ms: 400, old_until_unix_ms: 0 };
+    for (progress, is_excused) in [(Progress::Pending, true), (active, false)] {
+        let (mut world, holder) = settled(3);
+        let state = world.state_at(world.log.len());
+        let mut site = state.site.clone();
+        site.endpoints.get_mut(&www()).unwrap().driver = Driver::FloatingIp(FloatingIp {
+            service: "ovh".into(),
+            token_file: "/etc/stead/ovh.token".into(),
+            server: None,
+            dns: None,
+            region: Some("eu".into()),
+        });
+        world.order(Act::Apply { base: state.site_version, site: Box::new(site), text: String::new() });
+        world.run_ms(15_000);
+        assert_eq!(world.holders(), [holder]);
+
+        tell(&mut world, holder, progress);
+        world.outside.fronts.insert((holder, 80), Front::Closed);
+        let seconds = (1..=300).find(|_| {
+            world.run_ms(1_000);
+            demoted(&world, holder)
+        });
+        assert_eq!(seconds.map(|seconds| seconds > 180), Some(is_excused), "{seconds:?}");
+    }
 }

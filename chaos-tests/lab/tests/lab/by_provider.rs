@@ -16,6 +16,7 @@ use stead_lab::name_servers::{HOST, Kind, NameServer, access};
 use stead_lab::providers::TOKEN;
 use stead_node::dns::NameServers;
 use stead_proto::order::Act;
+use stead_proto::routing::Progress;
 use stead_test_attribute::needs;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -152,4 +153,36 @@ fn fence() -> anyhow::Result<()> {
 #[test]
 fn the_provider_powers_an_isolated_server_off() {
     fence().unwrap_or_else(|error| panic!("{error:#}"));
+}
+
+fn until_reported(mesh: &mut FloatingMesh, node: usize, is_it: fn(&Progress) -> bool) -> anyhow::Result<()> {
+    mesh.stage.until("the node reports its check", PATIENCE, |stage| {
+        stage.status(node).ok()?.own.routing.iter().any(|seen| is_it(&seen.progress)).then_some(())
+    })
+}
+
+fn replace_the_token() -> anyhow::Result<()> {
+    let (stage, directory) = raise()?;
+    let mut mesh = FloatingMesh::begin(stage, &directory, None)?;
+    let holder = mesh.until_routed(&[0, 1, 2], PATIENCE)?;
+    let standby = (holder + 1) % 3;
+    let is_active = |progress: &Progress| matches!(progress, Progress::Active { .. });
+    until_reported(&mut mesh, holder, is_active)?;
+    until_reported(&mut mesh, standby, |progress| *progress == Progress::Ready)?;
+
+    std::fs::write(directory.join("token"), "revoked")?;
+    until_reported(&mut mesh, standby, |progress| matches!(progress, Progress::Unable(_)))?;
+    until_reported(&mut mesh, holder, |progress| matches!(progress, Progress::Blocked(_)))?;
+    std::fs::write(directory.join("token"), TOKEN)?;
+    until_reported(&mut mesh, standby, |progress| *progress == Progress::Ready)?;
+    until_reported(&mut mesh, holder, is_active)?;
+    ensure!(mesh.answers(holder)?, "the site has moved\n{}", mesh.stage.logs());
+    drop(mesh);
+    Ok(std::fs::remove_dir_all(directory)?)
+}
+
+#[needs(root, "nft", "ip")]
+#[test]
+fn a_replaced_token_is_read_at_once_and_a_refused_one_moves_nothing() {
+    replace_the_token().unwrap_or_else(|error| panic!("{error:#}"));
 }

@@ -101,7 +101,9 @@ impl Router {
         };
         self.due_ms = now_ms + pause_ms;
         events.extend(
-            self.told.news(RoutingSeen { endpoint: endpoint.clone(), epoch, progress }).map(Event::Routing),
+            self.told
+                .news(RoutingSeen { endpoint: endpoint.clone(), epoch, progress, is_fallback: false })
+                .map(Event::Routing),
         );
     }
 }

@@ -115,14 +115,18 @@ impl Service for Hetzner {
     }
 
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure> {
-        let of = |is_v4: bool| {
-            let addresses = next.addresses.iter().filter(|address| address.is_ipv4() == is_v4);
+        let of = |records: &Records, is_v4: bool| {
+            let addresses = records.addresses.iter().filter(|address| address.is_ipv4() == is_v4);
             addresses.map(ToString::to_string).collect::<Vec<_>>()
         };
         let ttl = (found.ttl_s != next.ttl_s).then_some(next.ttl_s);
         let ttl_of = |kind| if self.kinds.contains(kind) { ttl } else { Some(next.ttl_s) };
-        self.put("A", of(true), ttl_of("A"))?;
-        self.put("AAAA", of(false), ttl_of("AAAA"))?;
+        // Each action takes seconds.
+        for (kind, is_v4) in [("A", true), ("AAAA", false)] {
+            if of(found, is_v4) != of(next, is_v4) || ttl.is_some() {
+                self.put(kind, of(next, is_v4), ttl_of(kind))?;
+            }
+        }
         let marks = next.marks.iter().map(|mark| format!("\"{mark}\"")).collect();
         self.put("TXT", marks, (!self.kinds.contains("TXT")).then_some(next.ttl_s))
     }

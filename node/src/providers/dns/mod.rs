@@ -119,6 +119,11 @@ pub fn words() -> String {
     )
 }
 
+/// Whether the service may allow only a few requests an hour. Nothing is known of those behind lexicon.
+pub(crate) fn is_rationed(dns: &Dns) -> bool {
+    lexicon_service(&dns.service).is_some()
+}
+
 fn lexicon_service(service: &str) -> Option<&str> {
     service.strip_prefix(lexicon::PREFIX).filter(|word| lexicon::is_service(word))
 }

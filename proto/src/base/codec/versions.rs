@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 8;
+const NEWEST: u8 = 9;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -251,6 +251,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 8, to: "RebuildPolicy", name: "sources" },
     Added { version: 8, to: "UpkeepSeen", name: "full_ms" },
     Added { version: 8, to: "Cause", name: "DiskFull" },
+    Added { version: 9, to: "RoutingSeen", name: "is_fallback" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

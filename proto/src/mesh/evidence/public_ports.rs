@@ -23,6 +23,7 @@ use crate::mesh::Mesh;
 use crate::outside::{ExternalCheck, Front, Question};
 use crate::plan::Epoch;
 use crate::report::LeaseSeen;
+use crate::routing::{Progress, RoutingSeen};
 use crate::service::{Check, Service};
 use crate::site::{Driver, EndpointSpec, Site, TLS_PORTS};
 use crate::text::bounded_text;
@@ -38,6 +39,9 @@ const EVERY: Span = Span::from_ms(10_000);
 /// A closed port, a timeout or a bad certificate for less than this is treated as a restart. Pages need no
 /// such delay, because the holder's own health check is faster.
 const NO_RESTART_AFTER: Span = Span::from_ms(30_000);
+
+/// The slowest provider moves a floating IP within three minutes. A holder that takes longer is checked anyhow.
+const ROUTED_WITHIN: Span = Span::from_ms(240_000);
 
 /// How long another server's correct answer stays valid.
 const RIGHT_FOR: Span = Span::from_ms(30_000);
@@ -65,6 +69,8 @@ struct Seen {
     known: bool,
     /// When another server last passed.
     right_elsewhere: Option<Instant>,
+    /// The holder for which a provider is moving the address, and since when.
+    moving_to: Option<(NodeId, Instant)>,
 }
 
 impl PublicPorts {
@@ -86,6 +92,7 @@ impl PublicPorts {
                     since: None,
                     known: false,
                     right_elsewhere: None,
+                    moving_to: None,
                 };
                 self.0.insert(place, kept.unwrap_or_else(new));
             }
@@ -168,12 +175,29 @@ impl Mesh {
         if others.is_empty() { home(self.me).into_iter().collect() } else { others }
     }
 
-    /// The address that visitors use: the endpoint's, or for a DNS endpoint the holder's.
+    /// The address that visitors use: the endpoint's, or the holder's if a name points there.
     fn public_address(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
-        match &self.state.site.endpoints.get(endpoint)?.driver {
-            Driver::Vip | Driver::Exec(_) | Driver::FloatingIp(_) => Some(at),
-            Driver::Dns(_) => Some(SocketAddr::new(self.peer_address(holder)?, at.port())),
-        }
+        let is_by_name = match &self.state.site.endpoints.get(endpoint)?.driver {
+            Driver::Vip | Driver::Exec(_) => false,
+            Driver::FloatingIp(floating) => {
+                floating.dns.is_some()
+                    && self.routing_of(endpoint, holder).is_some_and(|seen| seen.is_fallback)
+            }
+            Driver::Dns(_) => true,
+        };
+        Some(if is_by_name { SocketAddr::new(self.peer_address(holder)?, at.port()) } else { at })
+    }
+
+    fn routing_of(&self, endpoint: &Name, node: NodeId) -> Option<&RoutingSeen> {
+        self.rows.get(&node)?.report.routing.iter().find(|seen| seen.endpoint == *endpoint)
+    }
+
+    /// Whether a floating IP has yet to arrive at its holder, by that node's own report.
+    fn is_being_routed(&self, endpoint: &Name, holder: NodeId) -> bool {
+        let spec = self.state.site.endpoints.get(endpoint);
+        let is_active = |seen: &RoutingSeen| matches!(seen.progress, Progress::Active { .. });
+        spec.is_some_and(|spec| matches!(spec.driver, Driver::FloatingIp(_)))
+            && !self.routing_of(endpoint, holder).is_some_and(is_active)
     }
 
     /// The address that a server connects from, or else its roster address.
@@ -201,6 +225,7 @@ impl Mesh {
     ) -> bool {
         let calls_it_healthy = self.serves_healthily(&place.0, holder);
         let hears = self.hears(now, holder.0);
+        let is_being_routed = self.is_being_routed(&place.0, holder.0);
         let Some(seen) = self.external_checks.public_ports.0.get_mut(&place) else { return false };
         let right = *shown == Front::AsExpected;
         seen.known |= right;
@@ -215,7 +240,13 @@ impl Mesh {
             (Front::Nothing, _) if hears => Some(Probe::Ports),
             (Front::AsExpected | Front::Nothing, _) => None,
         };
-        let wrong = wrong.filter(|_| calls_it_healthy && seen.known);
+        // Only a check that passes ends the move, so a holder cannot begin one again and again.
+        seen.moving_to.take_if(|(node, _)| right || *node != holder.0);
+        let is_excused = is_being_routed && {
+            let (_, since) = seen.moving_to.get_or_insert((holder.0, now));
+            now.since(*since) < ROUTED_WITHIN
+        };
+        let wrong = wrong.filter(|_| calls_it_healthy && seen.known && !is_excused);
         seen.by = Some(holder);
         seen.since = wrong.and(seen.since.or(Some(now)));
         if let Some(wrong) = wrong {

@@ -292,7 +292,9 @@ impl Mesh {
         };
         if !must_go {
             // The service is healthy here, but visitors do not arrive or cannot write: a node without either problem takes over.
-            let is_impaired = self.is_unable_to_route(name) || self.is_full();
+            // A check from before this node was the holder may end late, and says nothing about the route.
+            let has_tried = self.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
+            let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.is_full();
             let better = if is_impaired { others().find(fit) } else { None };
             // If this server forwards, the next holder gets visitors even without a working token.
             let needs_no_token = self.is_full() && spec.forward.is_some();

@@ -14,8 +14,10 @@ use crate::clock;
 use crate::dns::{self, Behind, Failure, NameServers, Service};
 use crate::log_events;
 
-/// How long name servers may take to return a changed list of peers before that is reported.
-const RELISTED_WITHIN: Span = Span::from_ms(120_000);
+/// How long name servers may take to return a change before that is reported. Route 53 promises 60 s.
+const SPREAD_WITHIN: Span = Span::from_ms(120_000);
+/// How long the name servers' answers stand in for those of a service with a small quota.
+const READ_RATIONED_EVERY: Span = Span::from_ms(3_600_000);
 
 pub(crate) struct DomainRouter {
     dns: Dns,
@@ -25,6 +27,8 @@ pub(crate) struct DomainRouter {
     service: Option<Box<dyn Service>>,
     name_servers: Option<NameServers>,
     update: Option<DnsUpdate>,
+    /// The last records that needed no change, and when they were read.
+    settled: Option<(Instant, Records)>,
 }
 
 /// The state of the DNS update for one epoch.
@@ -41,7 +45,7 @@ struct DnsUpdate {
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, lists_peers: false, service: None, name_servers: None, update: None }
+        Self { dns, host, lists_peers: false, service: None, name_servers: None, update: None, settled: None }
     }
 
     pub(crate) fn listing_peers(self) -> Self {
@@ -68,9 +72,36 @@ impl DomainRouter {
         }
     }
 
-    fn replace(&mut self, held: &HeldLease, found: &Records, next: &Records) -> Outcome {
+    /// A service with a small quota is not asked while its name servers return what it had before.
+    fn read(&mut self, held: &HeldLease) -> Result<(Instant, Records), Failure> {
+        let is_current = |(at, records): &(Instant, Records)| {
+            let is_returned = |all: &NameServers| {
+                all.behind(&self.host, &records.addresses)
+                    .is_ok_and(|behind| behind.iter().all(|it| it.returns.is_none()))
+            };
+            dns::is_rationed(&self.dns)
+                && *at >= held.since
+                && clock::now().since(*at) < READ_RATIONED_EVERY
+                && self.name_servers.as_ref().is_some_and(is_returned)
+        };
+        match self.settled.take().filter(is_current) {
+            Some(settled) => Ok(settled),
+            None => Ok((clock::now(), self.service()?.read()?)),
+        }
+    }
+
+    /// Whether a name server returns other addresses only, so that no visitor comes to one of `own`.
+    fn points_elsewhere(&self, own: &BTreeSet<IpAddr>) -> bool {
+        let is_proxied = self.service.as_ref().is_none_or(|service| service.is_proxied());
+        let behind =
+            self.name_servers.iter().filter(|_| !is_proxied).flat_map(|all| all.behind(&self.host, own));
+        behind.flatten().filter_map(|server| server.returns).any(|returns| returns.is_disjoint(own))
+    }
+
+    /// Returns `Ok` if the change is made, or must be decided again.
+    fn replace(&mut self, held: &HeldLease, found: &Records, next: &Records) -> Result<(), Failure> {
         if !held.is_on() {
-            return Outcome::Waits;
+            return Ok(());
         }
         let begun = clock::now();
         match self.service().and_then(|service| service.replace(found, next)) {
@@ -83,10 +114,10 @@ impl DomainRouter {
                 if let Some(update) = self.update.as_mut().filter(|update| update.relisted.is_none()) {
                     (update.old_ttl_s, update.written) = (found.ttl_s, None);
                 }
-                Outcome::Waits
+                Ok(())
             }
-            Err(Failure::Changed) => Outcome::Waits,
-            Err(failure) => Outcome::Failed(failure.to_string()),
+            Err(Failure::Changed) => Ok(()),
+            Err(failure) => Err(failure),
         }
     }
 
@@ -99,8 +130,10 @@ impl DomainRouter {
         let name_servers = self.name_servers.as_ref().filter(|_| !is_proxied);
         let behind = name_servers.map(|all| all.behind(&self.host, &records.addresses));
         let Some(update) = &mut self.update else { return Outcome::Waits };
-        let is_spreading = update.relisted.is_some_and(|at| clock::now().since(at) < RELISTED_WITHIN);
+        let is_spreading = update.relisted.is_some_and(|at| clock::now().since(at) < SPREAD_WITHIN);
+        let is_new = update.written.is_none() && held.held_for() < SPREAD_WITHIN;
         match behind.filter(|_| !is_spreading) {
+            Some(Ok(behind)) if is_new && behind.iter().any(|one| counts(held, one)) => Outcome::Waits,
             Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
                 Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
             }
@@ -117,19 +150,15 @@ impl DomainRouter {
         }
     }
 
-    /// Points the name to `addresses`, at which visitors reach this node.
-    pub(crate) fn point(
-        &mut self,
-        context: &Context,
-        held: &HeldLease,
-        addresses: &BTreeSet<IpAddr>,
-    ) -> Outcome {
-        let found = match self.service().and_then(|service| service.read()) {
+    /// Points the name to the addresses `own`, at which visitors reach this node.
+    pub(crate) fn point(&mut self, context: &Context, held: &HeldLease, own: &BTreeSet<IpAddr>) -> Outcome {
+        let (read_at, found) = match self.read(held) {
             Ok(found) => found,
-            Err(failure) => return Outcome::Failed(failure.to_string()),
+            Err(failure) if self.points_elsewhere(own) => return Outcome::Failed(failure),
+            Err(failure) => return Outcome::Unchecked(failure),
         };
         let servers = context.all_addresses();
-        let mut addresses = addresses.clone();
+        let mut addresses = own.clone();
         if self.lists_peers {
             match &context.forwarding.borrow().listed {
                 Some(listed) => addresses.extend(listed),
@@ -151,8 +180,16 @@ impl DomainRouter {
         }
         let update = self.update.as_mut().expect("it was just made");
         match update.writer.next(&found, held.held_for(), &servers) {
-            Step::Rest => self.check_propagation(held, &found),
-            Step::Write(next) => self.replace(held, &found, &next),
+            Step::Rest => {
+                let outcome = self.check_propagation(held, &found);
+                self.settled = Some((read_at, found));
+                outcome
+            }
+            Step::Write(next) => match self.replace(held, &found, &next) {
+                Ok(()) => Outcome::Waits,
+                Err(failure) if found.addresses.is_disjoint(own) => Outcome::Failed(failure),
+                Err(failure) => Outcome::Unchecked(failure),
+            },
             Step::Stop(obstacle) => Outcome::Blocked(obstacle.to_string()),
         }
     }
@@ -164,13 +201,15 @@ impl Router for DomainRouter {
     }
 
     fn dry_run(&mut self, _: &Context) -> Outcome {
-        // Its token may have been replaced.
-        self.service = None;
         if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
-            return Outcome::Failed(failure.to_string());
+            return Outcome::Failed(failure);
         }
         self.find_name_servers();
         Outcome::Done(Progress::Ready)
+    }
+
+    fn close(&mut self) {
+        (self.service, self.settled) = (None, None);
     }
 }
 

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use stead_proto::plan::Epoch;
-
 use super::domain::DomainRouter;
 use super::floating_ip::FloatingIpRouter;
 use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
@@ -13,8 +11,8 @@ use crate::api::Failure;
 pub(crate) struct Fallback {
     floating_ip: FloatingIpRouter,
     domain: DomainRouter,
-    /// The epoch under which the provider has routed the floating IP to this node.
-    routed: Option<Epoch>,
+    /// Whether the provider has routed the floating IP to this node since it became the holder.
+    is_routed: bool,
     /// What the name points to.
     target: Target,
 }
@@ -30,7 +28,7 @@ enum Target {
 
 impl Fallback {
     pub(crate) const fn new(floating_ip: FloatingIpRouter, domain: DomainRouter) -> Self {
-        Self { floating_ip, domain, routed: None, target: Target::Undecided }
+        Self { floating_ip, domain, is_routed: false, target: Target::Undecided }
     }
 }
 
@@ -49,10 +47,10 @@ impl Router for Fallback {
     fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
         let answer = self.floating_ip.assign(context, held);
         if let Ok(is_routed) = answer {
-            self.routed = is_routed.then_some(held.epoch);
+            self.is_routed = is_routed;
         }
         let before = self.target;
-        self.target = target(&answer, self.routed == Some(held.epoch), held.held_for() < GRACE_PERIOD);
+        self.target = target(&answer, self.is_routed, held.held_for() < GRACE_PERIOD);
         if let (Target::OwnAddress, Err(failure)) = (self.target, answer)
             && before != Target::OwnAddress
         {
@@ -68,7 +66,17 @@ impl Router for Fallback {
 
     /// A server at another provider has no floating IP to check.
     fn dry_run(&mut self, context: &Context) -> Outcome {
+        self.is_routed = false;
         self.domain.dry_run(context)
+    }
+
+    fn close(&mut self) {
+        self.floating_ip.close();
+        self.domain.close();
+    }
+
+    fn is_fallback(&self) -> bool {
+        self.target == Target::OwnAddress
     }
 }
 

@@ -19,11 +19,13 @@ pub(crate) struct FloatingIpRouter {
     floating: FloatingIp,
     address: IpAddr,
     provider: Option<Box<dyn Provider>>,
+    /// Whether the provider's last answer was that the address is routed to another server.
+    is_elsewhere: bool,
 }
 
 impl FloatingIpRouter {
     pub(crate) const fn new(floating: FloatingIp, address: IpAddr) -> Self {
-        Self { floating, address, provider: None }
+        Self { floating, address, provider: None, is_elsewhere: false }
     }
 
     fn provider(&mut self, context: &Context) -> Result<&mut Box<dyn Provider>, Failure> {
@@ -47,12 +49,13 @@ impl FloatingIpRouter {
     /// Whether the provider routes the address to this node; requests it if not.
     pub(crate) fn assign(&mut self, context: &Context, held: &HeldLease) -> Result<bool, Failure> {
         let begun = clock::now();
-        let provider = self.provider(context)?;
-        if provider.is_routed_here()? {
+        self.is_elsewhere = !self.provider(context)?.is_routed_here()?;
+        if !self.is_elsewhere {
             return Ok(true);
         }
         if held.is_on() {
-            provider.route_here()?;
+            self.provider(context)?.route_here()?;
+            self.is_elsewhere = false;
             tracing::info!(
                 event = %log_events::ADDRESS_ASSIGNED,
                 address = %self.address, took_us = clock::us_since(begun), "the provider routes the floating IP to this server"
@@ -70,18 +73,21 @@ impl Router for FloatingIpRouter {
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
             }
             Ok(false) => Outcome::Waits,
-            Err(failure) => Outcome::Failed(failure.to_string()),
+            Err(failure) if self.is_elsewhere => Outcome::Failed(failure),
+            Err(failure) => Outcome::Unchecked(failure),
         }
     }
 
     fn dry_run(&mut self, context: &Context) -> Outcome {
-        // Its token may have been replaced.
-        self.provider = None;
         let checked =
             self.provider(context).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
         match checked {
             Ok(()) => Outcome::Done(Progress::Ready),
-            Err(failure) => Outcome::Failed(failure.to_string()),
+            Err(failure) => Outcome::Failed(failure),
         }
+    }
+
+    fn close(&mut self) {
+        self.provider = None;
     }
 }

@@ -6,16 +6,19 @@
 //! | holds the endpoint | requests the change until it is complete, then checks it | 20 s |
 //! | does not hold it | checks that the service answers and accepts the token | 5 min; 30 s after a failure |
 //!
+//! Services with small quotas are asked less often. A token that is replaced is read and tried at once.
+//!
 //! **Invariant.** No change is requested after the lease has ended, as far as this node knows. The service refuses a request that arrives
 //! later, or the next holder corrects it.
 
+mod checks;
 pub(crate) mod domain;
 pub(crate) mod fallback;
 pub(crate) mod floating_ip;
 pub(crate) mod router;
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -24,30 +27,22 @@ use std::time::{Duration, Instant};
 use stead_proto::id::Name;
 use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
-use stead_proto::roster::bounded_text;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::{Driver, EndpointSpec};
 
 use crate::clock;
+use crate::disk::Stamp;
 use crate::log_events;
+use checks::{Checks, Pace, Route};
 use domain::DomainRouter;
 use fallback::Fallback;
 use floating_ip::FloatingIpRouter;
-use router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
+use router::{Context, HeldLease, Router};
 
-/// How often a holder checks a complete change.
-const CHECK_EVERY: Duration = Duration::from_secs(20);
-/// How often a holder looks whether the name should list other peers.
-const LISTED_EVERY: Duration = Duration::from_millis(500);
-/// How often another node checks whether it could take over.
-const DRY_RUN_EVERY: Duration = Duration::from_secs(300);
-/// How soon another node tries again after a failure.
-const DRY_RUN_AGAIN: Duration = Duration::from_secs(30);
-/// The retry interval while the token file is missing. The operator copies it right after a deployment, and
-/// no request is sent without it.
-const TOKEN_AGAIN: Duration = Duration::from_secs(1);
-/// The first and the longest pause of a holder before it tries again.
-const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
+/// How often a holder looks whether the name should list other peers, and any node whether a token was replaced.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// A lease that the previous agent has prolonged is taken up within this time.
+const INHERITED_WITHIN: Duration = Duration::from_secs(30);
 
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     match &spec.driver {
@@ -115,7 +110,7 @@ impl Routing {
             router: None,
             held: None,
             told: None,
-            failed: 0,
+            checks: Checks::default(),
         };
         match std::thread::Builder::new().name("stead-routing".into()).spawn(move || thread.run(&orders)) {
             Ok(_) => drop(self.threads.insert(endpoint.clone(), sender)),
@@ -134,87 +129,97 @@ struct Thread {
     router: Option<(EndpointSpec, Box<dyn Router>)>,
     held: Option<HeldLease>,
     told: Option<RoutingSeen>,
-    /// Consecutive unsuccessful attempts.
-    failed: u32,
+    checks: Checks,
+}
+
+/// What makes a check due at once if it changes.
+#[derive(Default, PartialEq, Eq)]
+struct Inputs {
+    spec: Option<EndpointSpec>,
+    /// `None` for a file that is missing.
+    tokens: Vec<Option<Stamp>>,
+    /// Only a holder's.
+    listed: Option<BTreeSet<IpAddr>>,
 }
 
 impl Thread {
     fn run(mut self, orders: &Receiver<Option<Epoch>>) {
-        let (mut due, mut listed) = (Instant::now(), None);
+        let (mut due, mut inputs, mut started) = (Instant::now(), Inputs::default(), Some(Instant::now()));
         loop {
-            let left = due.saturating_duration_since(Instant::now());
-            let pause = if self.held.is_some() { left.min(LISTED_EVERY) } else { left };
-            match orders.recv_timeout(pause) {
-                Ok(epoch) => {
-                    // Only the last of several counts.
-                    let epoch = orders.try_iter().last().unwrap_or(epoch);
-                    let (since, lease) = (clock::now(), &self.lease);
-                    self.held = epoch.map(|epoch| HeldLease { epoch, since, lease: lease.clone() });
-                    self.failed = 0;
+            match orders.recv_timeout(due.saturating_duration_since(Instant::now()).min(LOOK_EVERY)) {
+                Ok(first) => {
+                    for epoch in std::iter::once(first).chain(orders.try_iter()) {
+                        let is_early = started.take().is_some_and(|at| at.elapsed() < INHERITED_WITHIN);
+                        self.hold(epoch);
+                        if is_early && epoch.is_some_and(|epoch| epoch.rank == 0) {
+                            self.checks.route = Route::Inherited;
+                        }
+                    }
                 }
-                Err(RecvTimeoutError::Timeout)
-                    if pause < left && self.context.forwarding.borrow().listed == listed =>
-                {
-                    continue;
-                }
+                Err(RecvTimeoutError::Timeout) if Instant::now() < due && self.inputs() == inputs => continue,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            listed.clone_from(&self.context.forwarding.borrow().listed);
-            let pause = self.run_check();
-            due = Instant::now() + pause;
+            let before = std::mem::replace(&mut inputs, self.inputs());
+            if before.tokens != inputs.tokens {
+                self.router.iter_mut().for_each(|(_, router)| router.close());
+                self.checks.failed = 0;
+            }
+            let pause = inputs.spec.as_ref().and_then(|spec| self.run_check(spec));
+            due = Instant::now() + pause.unwrap_or(Pace::USUAL.dry_run_every);
         }
     }
 
-    /// Runs one check and returns the delay until the next.
-    fn run_check(&mut self) -> Duration {
-        let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
-            return DRY_RUN_EVERY;
-        };
-        let dry_run_again =
-            if spec.token_files().any(|file| Path::new(file).exists()) { DRY_RUN_AGAIN } else { TOKEN_AGAIN };
-        if self.router.as_ref().is_none_or(|(known, _)| *known != spec) {
-            self.router = router_of(&spec).map(|router| (spec, router));
+    /// The route outlasts a new epoch of the same holder.
+    fn hold(&mut self, epoch: Option<Epoch>) {
+        self.held = epoch.map(|epoch| HeldLease { epoch, since: clock::now(), lease: self.lease.clone() });
+        self.checks.failed = 0;
+        if epoch.is_none() {
+            self.checks = Checks::default();
         }
-        let Some((_, router)) = &mut self.router else { return DRY_RUN_EVERY };
+    }
+
+    fn inputs(&self) -> Inputs {
+        let spec = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned();
+        let stamp = |file: &str| Some(Stamp::of(&std::fs::metadata(file).ok()?));
+        Inputs {
+            tokens: spec.iter().flat_map(EndpointSpec::token_files).map(stamp).collect(),
+            listed: self.held.as_ref().and_then(|_| self.context.forwarding.borrow().listed.clone()),
+            spec,
+        }
+    }
+
+    /// Runs one check and returns the delay until the next. `None` if the endpoint needs no routing.
+    fn run_check(&mut self, spec: &EndpointSpec) -> Option<Duration> {
+        if self.router.as_ref().is_none_or(|(known, _)| known != spec) {
+            self.router = router_of(spec).map(|router| (spec.clone(), router));
+        }
+        let (_, router) = self.router.as_mut()?;
         let outcome = match &self.held {
             Some(held) => router.route(&self.context, held),
-            None => router.dry_run(&self.context),
+            None => {
+                // What it knows of the account may be outdated.
+                router.close();
+                router.dry_run(&self.context)
+            }
         };
-        let again = |failed: u32| (AGAIN_AFTER[0] * 2_u32.saturating_pow(failed)).min(AGAIN_AFTER[1]);
-        match outcome {
-            Outcome::Done(progress) => {
-                self.failed = 0;
-                self.tell(progress);
-                if self.held.is_some() { CHECK_EVERY } else { DRY_RUN_EVERY }
-            }
-            Outcome::Waits => {
-                self.tell(Progress::Pending);
-                self.failed = self.failed.saturating_add(1);
-                again(self.failed)
-            }
-            Outcome::Failed(_) | Outcome::Blocked(_) => {
-                // A reported failure can cost the holder its endpoint, so a new holder retries first.
-                let is_new = self.held.as_ref().is_some_and(|held| held.held_for() < GRACE_PERIOD);
-                self.tell(match outcome {
-                    _ if is_new => Progress::Pending,
-                    Outcome::Failed(why) => Progress::Unable(bounded_text(&why)),
-                    Outcome::Blocked(why) => Progress::Blocked(bounded_text(&why)),
-                    Outcome::Done(_) | Outcome::Waits => Progress::Pending,
-                });
-                self.failed = self.failed.saturating_add(1);
-                if self.held.is_some() { again(self.failed).min(dry_run_again) } else { dry_run_again }
-            }
-        }
+        let held_for = self.held.as_ref().map(HeldLease::held_for);
+        let (progress, pause) = self.checks.take(clock::now(), outcome, held_for, Pace::of(spec));
+        progress.into_iter().for_each(|progress| self.tell(progress));
+        Some(pause)
     }
 
     /// Reports the progress if it has changed.
     fn tell(&mut self, progress: Progress) {
         let epoch = self.held.as_ref().map(|held| held.epoch);
-        let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress };
+        let is_fallback =
+            epoch.is_some() && self.router.as_ref().is_some_and(|(_, router)| router.is_fallback());
+        let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress, is_fallback };
         let is_told = |told: &RoutingSeen| match (&told.progress, &seen.progress) {
             // Keep the timings of the first report.
-            (Progress::Active { .. }, Progress::Active { .. }) => told.epoch == seen.epoch,
+            (Progress::Active { .. }, Progress::Active { .. }) => {
+                (told.epoch, told.is_fallback) == (epoch, is_fallback)
+            }
             _ => *told == seen,
         };
         if self.told.as_ref().is_some_and(is_told) {

@@ -1,5 +1,6 @@
 //! The interface shared by all routing methods.
 
+use crate::api::Failure;
 use crate::clock;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -73,8 +74,10 @@ pub(crate) enum Outcome {
     Done(Progress),
     /// The change is requested.
     Waits,
-    /// The service or the provider failed.
-    Failed(String),
+    /// Visitors go elsewhere, and the service or the provider does not change that.
+    Failed(Failure),
+    /// The service or the provider fails, but nothing shows that visitors go elsewhere.
+    Unchecked(Failure),
     /// An obstacle that would block every node.
     Blocked(String),
 }
@@ -86,4 +89,12 @@ pub(crate) trait Router: Send {
 
     /// Checks that routing would work, and prepares for it.
     fn dry_run(&mut self, context: &Context) -> Outcome;
+
+    /// Closes its clients, so that the next check reads the token again.
+    fn close(&mut self);
+
+    /// Whether the name has had to take the place of the floating IP.
+    fn is_fallback(&self) -> bool {
+        false
+    }
 }
