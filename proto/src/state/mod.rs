@@ -29,6 +29,7 @@ pub mod notify;
 mod operators;
 pub mod order;
 mod orders;
+mod planned;
 mod plans;
 mod probation;
 pub mod readiness;

@@ -109,6 +109,12 @@ impl IncidentKind {
         !matches!(self, Self::Voters | Self::Drill(_))
     }
 
+    /// Whether the site is down, or visitors may not reach it. That is always sent.
+    #[must_use]
+    pub const fn is_outage(&self) -> bool {
+        matches!(self, Self::Vacant(_) | Self::ErrorPage(_) | Self::DatabaseDown(_) | Self::RoutingFailed(_))
+    }
+
     /// Whether the notification should wake the operator.
     #[must_use]
     pub const fn is_urgent(&self) -> bool {

@@ -59,12 +59,43 @@ fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
 #[test]
 fn a_short_incident_causes_one_notification() {
     let (mut world, holder) = with_recipient();
-    let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
-    world.order(Act::Move { endpoint: crate::world::www(), to });
+    world.service(holder, false);
     world.run_ms(60_000);
-    let told = titles(&world);
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].starts_with("endpoint www moved"), "{told:?}");
+    let moves =
+        Vec::from_iter(titles(&world).into_iter().filter(|title| title.starts_with("endpoint www moved")));
+    assert_eq!(moves.len(), 1, "{moves:?}");
+}
+
+#[test]
+fn a_planned_move_causes_no_notification_and_holds_back_no_later_one() {
+    let (mut world, holder) = with_recipient();
+    let to = (1..=3).map(NodeId).find(|id| *id != holder && Some(*id) != world.leader).unwrap();
+    world.order(Act::Move { endpoint: crate::world::www(), to });
+    world.run_ms(90_000);
+    assert_eq!(titles(&world), Vec::<&str>::new());
+    assert!(world.state_at(world.log.len()).pending_notifications(&"me".parse().unwrap()).is_empty());
+    world.crash(to);
+    world.run_ms(10_000);
+    assert!(
+        titles(&world).iter().any(|title| title.starts_with("endpoint www moved")),
+        "{:?}",
+        titles(&world)
+    );
+}
+
+#[test]
+fn every_outage_is_sent_however_soon_after_the_last() {
+    let (mut world, _) = with_recipient();
+    for outages in 1..=3 {
+        (1..=3).for_each(|id| world.service(NodeId(id), false));
+        world.run_ms(40_000);
+        let begun = titles(&world)
+            .into_iter()
+            .filter(|title| title.contains("error page") && !title.contains("over after"));
+        assert_eq!(begun.count(), outages, "{:?}", titles(&world));
+        (1..=3).for_each(|id| world.service(NodeId(id), true));
+        world.run_ms(40_000);
+    }
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Schedules and formats the leader's notifications of incidents.
 //!
 //! A notification is delayed briefly, so that a short incident needs one message rather than two. Repeats of
-//! the same matter within ten minutes are held back and sent together. Many simultaneous incidents are
-//! combined in one message. A failed delivery is retried with backoff for as long as the incident is stored.
+//! the same matter within ten minutes are held back and sent together, unless the site is down. A planned move
+//! sends nothing. Many simultaneous incidents are combined in one message. A failed delivery is retried with
+//! backoff for as long as the incident is stored.
 //!
 //! One of two voters that serves alone has no leader and cannot commit. It sends one notification by itself.
 //!
@@ -81,8 +82,14 @@ impl Mesh {
         all.0.retain(|name, _| site.contains_key(name));
         for (name, channel) in site {
             let recipient = all.0.entry(name.clone()).or_default();
-            let pending = self.state.pending_notifications(name);
+            let mut pending = self.state.pending_notifications(name);
             recipient.update_pending(now.at, &pending);
+            let is_planned = |one: &mut PendingNotification<'_>| {
+                !one.begun && self.state.is_planned(one.incident, now.unix_ms)
+            };
+            // The log records these as delivered, so that no later leader judges them again.
+            let planned = pending.extract_if(.., is_planned).filter(|one| one.phase == Phase::Over);
+            recipient.delivered.extend(planned.map(|one| one.key()));
             if recipient.is_busy(now.at) {
                 continue;
             }
@@ -200,7 +207,13 @@ impl Mesh {
             [.., last] if kinds.len() == 1 => {
                 format!("{} (the last of {} such incidents)", title(last), due.len())
             }
-            all => format!("{} incidents", all.len()),
+            // An outage that lasts comes before one that is over.
+            all => match (all.iter().filter(|one| one.incident.matter.is_outage()))
+                .min_by_key(|one| one.incident.closed_unix_ms.is_some())
+            {
+                Some(outage) => format!("{}, and {} more incidents", title(outage), all.len() - 1),
+                None => format!("{} incidents", all.len()),
+            },
         };
         let mut text = String::new();
         let told = if kinds.len() == 1 { LINES_MAX } else { 1 };
@@ -258,7 +271,10 @@ impl Recipient {
             let ripe = now.since(seen) >= if is_break_in { BREAK_IN_AFTER } else { NOTIFY_AFTER }
                 || *kind == IncidentKind::Trial;
             // The end of an incident is not held back if its start was sent.
-            let quiet = self.last.contains_key(kind) && !one.begun && *kind != IncidentKind::Trial;
+            let quiet = self.last.contains_key(kind)
+                && !one.begun
+                && !kind.is_outage()
+                && *kind != IncidentKind::Trial;
             ripe && !quiet && !self.delivered.contains(&one.key())
         };
         let due: Vec<PendingNotification<'i>> = pending.iter().copied().filter(ripe).collect();
