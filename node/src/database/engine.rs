@@ -13,6 +13,7 @@ use super::inputs::Inputs;
 use super::mariadb::{self, MariaDb};
 use super::password::Password;
 use super::postgres::{self, Postgres};
+use crate::host::{Root, integrity::packages};
 
 pub(super) enum Installed {
     Postgres(Box<Postgres>),
@@ -41,10 +42,12 @@ impl Installed {
     }
 
     pub(super) async fn observe(&mut self) -> Local {
-        match self {
+        let local = match self {
             Self::Postgres(it) => it.observe().await,
             Self::MariaDb(it) => it.observe().await,
-        }
+        };
+        let is_off = local.server.position().is_none();
+        Local { is_being_upgraded: is_off && packages::is_busy(&Root::of_this_server()), ..local }
     }
 
     pub(super) async fn carry_out(&mut self, action: &Action, inputs: &Inputs) -> Result<(), Error> {

@@ -5,6 +5,7 @@
 //! **Invariant.** The relay has a keeper's decision about access before that keeper acts. After a start of the
 //! agent, the relay keeps its old table until every keeper has decided, so no session is cut.
 
+mod bypass;
 mod confirmed;
 mod directories;
 mod disk;

@@ -34,7 +34,7 @@ use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
 /// Like the forwarder's, it belongs to no account.
-const RELAY_USER: u32 = FORWARDER_USER - 1;
+pub(super) const RELAY_USER: u32 = FORWARDER_USER - 1;
 /// How long a new session waits for a primary. It covers a takeover.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(20);

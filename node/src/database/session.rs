@@ -93,6 +93,13 @@ impl Session {
         self.answer().await
     }
 
+    /// Lets the client end by itself, so that it cleans up. The caller sets the deadline.
+    pub(crate) async fn close(self) {
+        let Self { mut child, input, .. } = self;
+        drop(input);
+        let _ = child.wait().await;
+    }
+
     /// Follow with [`Self::answer`].
     pub(super) async fn send(&mut self, sql: &str) {
         self.output.set_limit(ANSWER_BYTES_MAX);

@@ -110,7 +110,8 @@ fn usable_data(
             let was_promoted = !starts_read_only || matches!(local.server, Server::Writable(_));
             let timeline = local.server.position().map(|position| position.timeline);
             let is_ahead = timeline.zip(primary_timeline).is_some_and(|(own, its)| own > its);
-            if (was_promoted && marker.primary != me) || is_ahead {
+            let has_own_data = matches!(&local.server, Server::Standby(standby) if standby.has_own_data);
+            if (was_promoted && marker.primary != me) || is_ahead || has_own_data {
                 Err(Problem::PromotedByHand)
             } else {
                 Ok(Some(marker))
@@ -131,7 +132,7 @@ fn follow(
     turn.step.seen.position = Some(standby.position);
     (turn.step.seen.stage, turn.step.seen.followed) = (Stage::Waiting, marker.epoch);
     let is_synced = record.synced.contains(&turn.facts.me) || !turn.rules.has(Rule::D3Synced);
-    let is_whole = !standby.may_have_forgotten;
+    let is_whole = !standby.may_have_forgotten && !standby.is_paused;
     if is_synced && is_whole && !turn.is_below_floor(record) {
         turn.change = Some(Change::Promote);
     }

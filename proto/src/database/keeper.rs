@@ -21,6 +21,8 @@ const VOTERS_MIN: usize = 3;
 const RETRY: [Span; 2] = [Span::from_ms(500), Span::from_ms(60_000)];
 /// A server that is hung for this long is stopped, and started again.
 const HUNG_MAX: Span = Span::from_ms(30_000);
+/// A package manager that takes longer has hung, or waits for an answer.
+const UPGRADE_MAX: Span = Span::from_ms(900_000);
 
 /// The highest position that a primary has seen on all synchronous copies. Without it, a primary that returns would
 /// hand over to a copy that was restored from an image.
@@ -43,6 +45,8 @@ pub struct Keeper {
     promotions: Backoff,
     read_only_since: Option<Instant>,
     hung_since: Option<Instant>,
+    /// Since when the server does not run while a package manager is at work.
+    upgraded_since: Option<Instant>,
     has_stopped_it: bool,
     /// By [`Action::as_str`].
     failures: BTreeMap<&'static str, (Backoff, String)>,
@@ -63,6 +67,7 @@ impl Keeper {
             promotions: Backoff::default(),
             read_only_since: None,
             hung_since: None,
+            upgraded_since: None,
             has_stopped_it: false,
             failures: BTreeMap::new(),
             access: Access::default(),
@@ -78,6 +83,9 @@ impl Keeper {
 
     pub fn step(&mut self, facts: &Facts<'_>) -> Step {
         let paused = self.failures.iter().filter(|(_, (pause, _))| !pause.is_over(facts.now));
+        let is_off = facts.local.is_being_upgraded && facts.local.server.position().is_none();
+        self.upgraded_since = is_off.then(|| self.upgraded_since.unwrap_or(facts.now));
+        let is_left_alone = self.upgraded_since.is_some_and(|since| facts.now.since(since) < UPGRADE_MAX);
         let mut turn = Turn {
             facts,
             step: Step::default(),
@@ -85,7 +93,7 @@ impl Keeper {
             nonce: self.nonce,
             rules: self.rules,
             paused: paused.map(|(action, _)| *action).collect(),
-            may_start: self.has_stopped_it || facts.in_service.contains(&facts.me),
+            may_start: !is_left_alone && (self.has_stopped_it || facts.in_service.contains(&facts.me)),
             wants_action: false,
         };
         self.hung_since = (facts.local.server == Server::Hung).then(|| self.hung_since.unwrap_or(facts.now));
@@ -130,6 +138,7 @@ impl Keeper {
             self.following.step(turn, record);
         }
         if turn.step.seen.problem.is_none()
+            && (self.upgraded_since.is_none() || turn.may_start)
             && self.hung_since.is_some_and(|since| facts.now.since(since) >= HUNG_MAX)
         {
             turn.act(Action::Kill);
@@ -215,7 +224,13 @@ impl Keeper {
             self.failures.clear();
         }
         let failure = self.failures.values().map(|(_, text)| text).next().or(local.error.as_ref());
-        let setting = local.unsafe_setting.clone().map(Problem::Setting);
+        let bypass = local.bypassing_user.as_ref().filter(|_| turn.step.seen.stage == Stage::Primary).map(|user| {
+            bounded_text(&format!(
+                "the user {user} connects past stead, and would not follow a takeover. Point the application to 127.0.0.1 and the \
+                 port that `stead status` shows"
+            ))
+        });
+        let setting = local.unsafe_setting.clone().or(bypass).map(Problem::Setting);
         let Turn { mut step, change, .. } = turn;
         let revision = record.map_or(0, |record| record.revision);
         if let Some(&Record { system_id, epoch, .. }) = record.filter(|record| record.primary == me) {

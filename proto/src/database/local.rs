@@ -16,6 +16,10 @@ pub struct Local {
     pub unsafe_setting: Option<String>,
     /// Why it could not be queried.
     pub error: Option<String>,
+    /// A user of the application that has lately had a session past the relay.
+    pub bypassing_user: Option<String>,
+    /// Whether a package manager is at work. It stops and starts the server by itself.
+    pub is_being_upgraded: bool,
 }
 
 /// The data directory.
@@ -67,6 +71,10 @@ pub struct Standby {
     pub may_have_forgotten: bool,
     /// Whether the primary has refused its history. `None` if the engine does not tell.
     pub has_diverged: Option<bool>,
+    /// Whether it receives the log without applying it. PostgreSQL may then end instead of being promoted.
+    pub is_paused: bool,
+    /// Whether somebody has changed data there, which the primary lacks.
+    pub has_own_data: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

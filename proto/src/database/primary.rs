@@ -36,6 +36,8 @@ struct Term {
     first_holder: Option<NodeId>,
     /// For each awaited copy: the position that it must confirm next, and since when.
     owed: BTreeMap<NodeId, (u64, Instant)>,
+    /// The synchronous copies that confirm commits but could not take over, and since when.
+    unable: BTreeMap<NodeId, Instant>,
     joining: Option<Joining>,
     shrinking_since: Option<Instant>,
     /// Whether the checkpoint that shortens a switchover was written.
@@ -84,12 +86,14 @@ impl Leading {
             since: facts.now,
             first_holder: facts.holder,
             owed: BTreeMap::new(),
+            unable: BTreeMap::new(),
             joining: None,
             shrinking_since: None,
             is_leaving: false,
         });
         let awaited = server.awaited.as_ref().map(Awaited::nodes).unwrap_or_default();
         term.follow_copies(facts.now, server, &awaited);
+        term.follow_offers(turn, record);
         self.advance_join(&mut term, turn, record, server, &awaited);
         let is_settled = self.settle_setting(&mut term, turn, record, server, &awaited);
         term.open(turn, record, server, &awaited);
@@ -161,8 +165,8 @@ impl Leading {
         let fit = |node: &NodeId| facts.servers.contains(node) && is_awaited(node);
         let mut staying: BTreeSet<NodeId> = record.synced.iter().copied().filter(fit).collect();
         // Writers that must wait anyhow gain nothing if the last copies leave, and those could still take over.
-        if facts.alone == Alone::Write || staying.iter().any(|node| !term.is_overdue(turn, *node)) {
-            staying.retain(|node| !term.is_overdue(turn, *node));
+        if facts.alone == Alone::Write || staying.iter().any(|node| term.may_stay(turn, *node)) {
+            staying.retain(|node| term.may_stay(turn, *node));
         }
         let leaving: BTreeSet<NodeId> = record.synced.difference(&staying).copied().collect();
         staying.extend(term.joining.map(|it| it.node));
@@ -221,6 +225,21 @@ impl Term {
         for node in awaited {
             self.owed.entry(*node).or_insert((server.position.lsn, now));
         }
+    }
+
+    fn follow_offers(&mut self, turn: &Turn<'_>, record: &Record) {
+        let is_unable = |node: &&NodeId| {
+            let peer = turn.facts.peers.get(node).filter(|peer| peer.revision == record.revision);
+            peer.is_some_and(|peer| !peer.offers_takeover(record))
+        };
+        let since = |node: &NodeId| (*node, self.unable.get(node).copied().unwrap_or(turn.facts.now));
+        self.unable = record.synced.iter().filter(is_unable).map(since).collect();
+    }
+
+    fn may_stay(&self, turn: &Turn<'_>, node: NodeId) -> bool {
+        let is_unable =
+            self.unable.get(&node).is_some_and(|since| turn.facts.now.since(*since) >= turn.facts.patience);
+        !is_unable && !self.is_overdue(turn, node)
     }
 
     fn is_overdue(&self, turn: &Turn<'_>, node: NodeId) -> bool {

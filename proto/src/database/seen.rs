@@ -133,6 +133,12 @@ impl DatabaseSeen {
         }
     }
 
+    /// Whether this copy says that it could be promoted now. Being synchronous in `record` is not enough for that.
+    #[must_use]
+    pub fn can_take_over(&self, record: &Record) -> bool {
+        self.request.as_ref().is_some_and(|it| it.revision >= record.epoch && it.change == Change::Promote)
+    }
+
     pub(crate) fn offers_takeover(&self, record: &Record) -> bool {
         self.request.as_ref().is_some_and(|it| it.revision == record.revision && it.change == Change::Promote)
     }
@@ -165,7 +171,7 @@ impl Problem {
             }
             Self::PromotedByHand => {
                 format!(
-                    "the copy of {database} on {node} was promoted by hand, and is no longer used. {replace}"
+                    "the copy of {database} on {node} was promoted by hand or written to, and is no longer used. {replace}"
                 )
             }
             Self::DataLost => format!(

@@ -53,7 +53,7 @@ pub(super) struct Turn<'a> {
     pub(super) rules: Rules,
     /// The actions that have failed and must wait, by [`Action::as_str`].
     pub(super) paused: BTreeSet<&'static str>,
-    /// False if the database was stopped by somebody else on a drained server, as for maintenance.
+    /// False if the database was stopped by somebody else on a drained server, as for maintenance, or by a package manager.
     pub(super) may_start: bool,
     /// Whether any action was wanted, even a paused one.
     pub(super) wants_action: bool,

@@ -72,7 +72,15 @@ impl SimulatedMesh {
     pub fn of(state: &State, up: BTreeMap<NodeId, Report>) -> Self {
         let mut up = up;
         up.retain(|node, _| state.members.contains_key(node) && !state.is_isolated(*node));
-        Self { state: state.clone(), up }
+        let mut state = state.clone();
+        for (name, record) in &mut state.databases {
+            let is_able = |node: &NodeId| {
+                up.get(node)
+                    .is_none_or(|report| report.database(name).is_some_and(|seen| seen.can_take_over(record)))
+            };
+            record.synced = record.synced.iter().copied().filter(is_able).collect();
+        }
+        Self { state, up }
     }
 
     /// The simulated state, including added nodes.
@@ -176,12 +184,13 @@ impl SimulatedMesh {
         Some((**current.first().filter(|_| can_go_on)?, copies.min(current.len() - 1)))
     }
 
-    /// Every copy that is up becomes synchronous.
+    /// Every copy that is up and has no problem becomes synchronous.
     fn record_primaries(&mut self) {
         for name in self.state.databases.keys().cloned().collect::<Vec<_>>() {
             let Some((primary, _)) = self.primary_of(&name) else { continue };
             let mut synced = self.state.database_servers(&name);
-            synced.retain(|node| *node != primary && self.up.contains_key(node));
+            let is_sound = |report: &Report| report.database(&name).is_none_or(|seen| seen.problem.is_none());
+            synced.retain(|node| *node != primary && self.up.get(node).is_some_and(is_sound));
             self.state
                 .databases
                 .entry(name)

@@ -155,6 +155,49 @@ fn a_copy_that_cannot_work_says_why_or_is_replaced() {
     });
 }
 
+#[needs(root, "pg_lsclusters")]
+#[test]
+fn a_paused_copy_a_bypass_and_a_hung_postmaster_are_not_called_protected() {
+    run(|lab| {
+        lab.apply(Alone::Write)?;
+        let [primary, copy] = lab.until_protected()?;
+        lab.sql(copy, "select pg_wal_replay_pause()")?;
+        lab.until_status_says("somebody has paused the copy")?;
+        lab.until("the copy is not synchronous", |lab| Ok(lab.record()?.1.synced.is_empty().then_some(())))?;
+        lab.sql(copy, "select pg_wal_replay_resume()")?;
+        lab.until_protected()?;
+
+        let direct = format!("exec psql '{APPLICATION} port=5432' -c 'select pg_sleep(90)' 2> /dev/null");
+        let mut session = lab.server(primary)?.command(&direct)?.spawn()?;
+        lab.until_status_says("the user shop connects past stead")?;
+        lab.until_status_says("unprotected")?;
+
+        lab.server(primary)?.signal(Part::Postmaster, Signal::STOP);
+        lab.until("the copy takes over", |lab| Ok((lab.primary()? == copy).then_some(())))?;
+        lab.until("it accepts a write", |lab| write(lab, 2, 1).map(Some))?;
+        lab.server(primary)?.kill()?;
+        session.wait()?;
+        Ok(())
+    });
+}
+
+#[needs(root, "pg_lsclusters")]
+#[test]
+fn a_limit_that_is_lower_on_the_copy_is_named() {
+    run(|lab| {
+        lab.apply_steady()?;
+        ensure!(lab.until_protected()? == [0, 1]);
+        lab.server(1)?.shell("echo 'max_connections = 123' >> \"$PGDATA/postgresql.conf\"")?;
+        lab.server(1)?.signal(Part::Database, Signal::KILL);
+        lab.until("b has restarted", |lab| Ok((lab.sql(1, "show max_connections")? == "123").then_some(())))?;
+        lab.until_protected()?;
+        lab.until("a is drained", |lab| lab.stead("drain a --no-wait").map(Some))?;
+        lab.until("b is the primary", |lab| Ok((lab.primary()? == 1).then_some(())))?;
+        lab.until("a is in service", |lab| lab.stead("undrain a").map(Some))?;
+        lab.until_status_says("the primary has max_connections = 123")
+    });
+}
+
 fn a_check_measures_the_database(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let file = lab.mesh.directory.join("new.toml");
     let site = format!("[database.main]\non = ['a', 'b']\ndirectory = '{DATA}'\nprograms = '/missing'\n");

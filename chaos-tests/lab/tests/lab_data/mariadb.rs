@@ -74,6 +74,33 @@ fn a_mariadb_copy_that_has_forgotten_a_commit_is_not_promoted_and_a_backup_is_pr
     });
 }
 
+#[needs(root, "mariadbd")]
+#[test]
+fn a_statement_on_the_copy_is_undone_unless_it_changes_data_and_never_stops_the_primary() {
+    run_with(Engine::MariaDb, |lab| {
+        lab.apply(Alone::Write)?;
+        let checker = Checker::start(lab)?;
+        play(lab, &checker, &[Fault::CopyIsMaintained], Second::After(Duration::ZERO))?;
+        checker.finish(lab)?;
+
+        let [primary, copy] = lab.until_protected()?;
+        lab.sql(copy, "create table precious (n int)")?;
+        lab.until_status_says("was promoted by hand or written to")?;
+        lab.until("the copy is not synchronous", |lab| Ok(lab.record()?.1.synced.is_empty().then_some(())))?;
+        // The agent may restart it too, which ends this job.
+        lab.server(primary)?.shell_as("root", "/run/bin/systemctl restart || true")?;
+        let write = format!("mariadb {MARIADB_APPLICATION} -e 'insert into entries values (9, 1)'");
+        lab.until("the primary writes again", |lab| lab.server(2)?.shell(&write).map(Some))?;
+        lab.sql(copy, "select * from precious")?;
+
+        let direct = "exec mariadb --user=shop --password=secret -e 'do sleep(90)' 2> /dev/null";
+        let mut session = lab.server(primary)?.command(direct)?.spawn()?;
+        lab.until_status_says("the user shop connects past stead")?;
+        lab.server(primary)?.kill()?;
+        Ok(session.wait().map(drop)?)
+    });
+}
+
 /// A lock keeps the copy from applying a commit that it confirms. Then the primary dies, and the copy's MariaDB too.
 fn forget_a_commit(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let mut lock = lab

@@ -86,7 +86,7 @@ impl Postgres {
                 has_slots: false,
                 may_have_forgotten: engine == Engine::MariaDb
                     && self.target.is_none_or(|length| disk.wal.len() < length),
-                has_diverged: None,
+                ..Standby::default()
             }),
             Process::Primary(primary) => Server::Writable(Writable {
                 position,

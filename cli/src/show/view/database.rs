@@ -3,7 +3,7 @@
 use crate::agreement::Agreement;
 use crate::json::{Database, DatabaseServer};
 use crate::words::terminal_safe;
-use stead_proto::database::Stage;
+use stead_proto::database::{DatabaseSeen, Problem, Record, Stage};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::site::database::{DatabaseSpec, Engine};
 use stead_proto::state::State;
@@ -16,9 +16,12 @@ pub(crate) fn databases(agreement: &Agreement<'_>) -> Vec<Database> {
 fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &DatabaseSpec) -> Database {
     let (record, port) = (state.databases.get(name), spec.port);
     let last = |node| agreement.report_of(node)?.1.database(name);
+    let recent = |node| agreement.recent_report_of(node)?.database(name);
     let server = |node: NodeId| {
-        let stage =
-            agreement.recent_report_of(node).and_then(|report| report.database(name)).map(|seen| seen.stage);
+        let stage = recent(node).map(|seen| seen.stage);
+        let can_take_over = |record: &Record| {
+            record.synced.contains(&node) && recent(node).is_some_and(|seen| seen.can_take_over(record))
+        };
         let primary =
             record.filter(|record| record.primary != node).and_then(|record| last(record.primary)?.position);
         let positions = primary
@@ -28,7 +31,7 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
         DatabaseServer {
             node: state.name_of(node),
             state: stage.map_or("unknown", Stage::as_str),
-            synchronous: record.is_some_and(|record| record.synced.contains(&node)),
+            synchronous: record.is_some_and(can_take_over),
             copied_percent: if let Some(Stage::Copying { percent }) = stage { Some(percent) } else { None },
             behind_bytes: behind.filter(|_| spec.engine() == Engine::Postgres),
             behind_commits: behind.filter(|_| spec.engine() == Engine::MariaDb),
@@ -40,9 +43,14 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
         .iter()
         .any(|it| Some(&it.node) == primary.as_ref() && matches!(it.state, "primary" | "switching"));
     let has_copy = servers.iter().any(|it| it.synchronous);
+    let is_unsafe = |seen: &DatabaseSeen| matches!(seen.problem, Some(Problem::Setting(_)));
     let (word, problem) = match &primary {
         None => {
             ("pending", Some(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")))
+        }
+        // The primary's own problem says why.
+        Some(_) if serves && has_copy && record.and_then(|it| recent(it.primary)).is_some_and(is_unsafe) => {
+            ("unprotected", None)
         }
         Some(_) if serves && has_copy => ("protected", None),
         Some(node) if serves => (

@@ -129,6 +129,11 @@ impl MariaDb {
             return self.start().await;
         }
         self.directory.make_side()?;
+        if let Some(last) = self.last_own_entry(&look)
+            && !self.remove_own_entries(last).await?
+        {
+            return Ok(());
+        }
         if let Some(lacking) = self.dialect.lacking {
             let own = look.get("applied").unwrap_or_default().replace(['\'', '\\'], "");
             if Look::parse(&print(&mut self.ask_primary(&lacking(&own))).await?).get("applied").is_some() {
@@ -287,7 +292,7 @@ impl MariaDb {
         program::run(crate::disk::remove_command([new, old]).into(), "", SLOW, drop).await
     }
 
-    fn script(&self, script: &str) -> Command {
+    pub(super) fn script(&self, script: &str) -> Command {
         let mut command = self.directory.command("/bin/sh");
         command.args(["-ec", script]);
         command

@@ -21,6 +21,10 @@ const TIMEOUT_MS_MIN: u64 = 1_000_000_000_000;
 /// A report or a dump can hold a lock that keeps a promotion waiting.
 pub(super) const ALL_SESSIONS: &str =
     "id <> connection_id() and user <> 'system user' and command not regexp '^(Binlog Dump|Daemon)'";
+/// For `Bypass::sample`. The application has rights on its database, while administrators and monitoring have global ones.
+pub(super) const WRITERS: &str = r"
+select group_concat(user, ':', substring(host, locate(':', concat(host, ':')) + 1)) as sessions from information_schema.processlist
+where host not like '%:%:%' and binary user in (select binary user from mysql.db where insert_priv = 'Y')\G do 0";
 /// Those through the relay.
 pub(super) const APPLICATIONS: &str =
     "host like '%:%' and user <> 'system user' and command not like 'Binlog Dump%'";

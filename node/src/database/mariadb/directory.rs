@@ -18,8 +18,6 @@ use crate::database::disk::{Processes, read_text, without_database};
 use crate::database::error::Error;
 use crate::database::program::{command_as, print};
 
-const DATA_DEFAULT: &str = "/var/lib/mysql";
-
 pub(super) struct Directory {
     pub(super) dialect: &'static Dialect,
     pub(super) data: PathBuf,
@@ -31,10 +29,14 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) async fn find(dialect: &'static Dialect, cluster: ClusterId) -> Result<Self, Error> {
-        let options = options(dialect).await?;
-        let data = Path::new(
-            options.lines().rev().find_map(|line| line.strip_prefix("--datadir=")).unwrap_or(DATA_DEFAULT),
-        );
+        let id = async |flag| {
+            Ok::<u32, Error>(serde_json::from_str(&print(Command::new("id").args([flag, "mysql"])).await?)?)
+        };
+        let (options, owner) = (options(dialect).await?, (id("-u").await?, id("-g").await?));
+        let data = match options.lines().rev().find_map(|line| line.strip_prefix("--datadir=")) {
+            Some(named) => PathBuf::from(named),
+            None => compiled_default(dialect, owner).await?,
+        };
         // A link is followed, so that new copies are made on the right disk.
         let data = data.canonicalize().unwrap_or_else(|_| data.components().collect());
         let is_of_root =
@@ -47,16 +49,7 @@ impl Directory {
         if device(&data).is_some_and(|own| data.parent().and_then(device) != Some(own)) {
             return Err(Error::MountPoint(data));
         }
-        let id = async |flag| {
-            Ok::<u32, Error>(serde_json::from_str(&print(Command::new("id").args([flag, "mysql"])).await?)?)
-        };
-        Ok(Self {
-            dialect,
-            side: data.with_added_extension("stead"),
-            data,
-            owner: (id("-u").await?, id("-g").await?),
-            cluster,
-        })
+        Ok(Self { dialect, side: data.with_added_extension("stead"), data, owner, cluster })
     }
 
     pub(super) fn command(&self, program: &str) -> Command {
@@ -131,6 +124,19 @@ impl Directory {
         };
         replace().map_err(Error::at(&self.data))
     }
+}
+
+/// Where the server keeps its data if no setting names a place. That differs between distributions.
+async fn compiled_default(dialect: &Dialect, owner: (u32, u32)) -> Result<PathBuf, Error> {
+    let mut server = command_as(owner, Path::new(dialect.server), Path::new("/usr/sbin"));
+    let help = print(server.args(["--no-defaults", "--help", "--verbose"])).await?;
+    let found = help.lines().find_map(|line| line.strip_prefix("datadir ")).map(|path| path.trim().into());
+    found.ok_or_else(|| {
+        Error::Refused(format!(
+            "{} does not tell its data directory: set `datadir` in its settings",
+            dialect.server
+        ))
+    })
 }
 
 /// The server's options from all files of settings, one on each line.

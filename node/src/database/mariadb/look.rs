@@ -47,24 +47,41 @@ impl Look {
         self.get("has_settings") == Some("1")
     }
 
+    /// What it has of the commits of primaries. Statements on a read-only server are logged too, and do not count.
     pub(super) fn applied(&self) -> Position {
-        self.position("applied")
+        let last = self.position("applied");
+        if last.timeline < COPY_IDS_MIN {
+            return last;
+        }
+        let of_primaries = self.positions("history").filter(|position| position.timeline < COPY_IDS_MIN);
+        of_primaries.max_by_key(|position| position.lsn).unwrap_or_default()
+    }
+
+    /// The last entry of the binary log, if it was made on a read-only server with this `server_id`.
+    pub(super) fn last_entry_by(&self, server_id: u64) -> Option<Position> {
+        Some(self.position("applied")).filter(|last| u64::from(last.timeline) == server_id)
     }
 
     /// What it has applied, or is about to.
     pub(super) fn received(&self) -> Position {
         let (applied, received) = (self.applied(), self.position("Gtid_IO_Pos"));
-        if self.applier().is_some() && received.lsn > applied.lsn { received } else { applied }
+        if self.applier().is_none() || received.lsn <= self.position("applied").lsn {
+            return applied;
+        }
+        if received.timeline < COPY_IDS_MIN { received } else { Position { lsn: received.lsn, ..applied } }
+    }
+
+    fn position(&self, name: &str) -> Position {
+        self.positions(name).next().unwrap_or_else(|| position_of_set(self.get(name).unwrap_or_default()))
     }
 
     /// With stead's settings, MariaDB uses only the domain 0.
-    fn position(&self, name: &str) -> Position {
+    fn positions(&self, name: &str) -> impl Iterator<Item = Position> {
         let read = |gtid: &str| {
             let (timeline, lsn) = gtid.trim().strip_prefix("0-")?.split_once('-')?;
             Some(Position { timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? })
         };
-        let text = self.get(name).unwrap_or_default();
-        text.split(',').find_map(read).unwrap_or_else(|| position_of_set(text))
+        self.get(name).unwrap_or_default().split(',').filter_map(read)
     }
 
     /// The thread that applies what was received. The next one discards the rest.
@@ -143,6 +160,13 @@ mod tests {
     fn a_set_of_gtids_is_counted() {
         let look = Look::parse(&format!("applied: 0a-1:1-5:9:tag:1-2,{TIMELINES_UUID}:12:40-41,ff-2:7"));
         assert_eq!(look.applied(), Position { timeline: 41, lsn: 12 });
+    }
+
+    #[test]
+    fn a_statement_on_a_read_only_server_does_not_put_it_ahead() {
+        let look = Look::parse("applied: 0-2147483650-933\nhistory: 0-900-7,0-2147483650-933,0-145-932");
+        assert_eq!(look.received(), Position { timeline: 145, lsn: 932 });
+        assert_eq!([2_147_483_650, 2_147_483_649].map(|id| look.last_entry_by(id).is_some()), [true, false]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod dialect;
 mod directory;
 mod look;
 mod mysql;
+mod own_entries;
 mod scripts;
 mod sql;
 
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 use stead_proto::database::relay::{MARIADB_COPIES_ADDRESS, role_of};
-use stead_proto::database::{Data, Local, Sender, Server, Standby, Survey};
+use stead_proto::database::{Data, Local, Position, Sender, Server, Standby, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
 use stead_proto::site::database::{DatabaseSpec, Installation};
@@ -25,6 +26,7 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
+use super::bypass::Bypass;
 use super::error::Error;
 use super::password::Password;
 use super::program::{QUICK, print};
@@ -63,6 +65,9 @@ pub(super) struct MariaDb {
     configured_at: Option<Instant>,
     /// The process whose data was found to have commits that the primary lacks, and when.
     diverged: Option<(Pid, Instant)>,
+    /// The last entry of this server's own in its binary log, if those were found to change data.
+    own_data: Option<Position>,
+    bypass: Bypass,
     /// On a primary: what is known of its copy, and the number of confirmed commits at the last look.
     sender: (Sender, u64),
 }
@@ -94,6 +99,8 @@ impl MariaDb {
             applier: None,
             configured_at: None,
             diverged: None,
+            own_data: None,
+            bypass: Bypass::default(),
             sender: (Sender { flushed: 0, replayed: 0 }, 0),
         })
     }
@@ -120,6 +127,8 @@ impl MariaDb {
             platform: self.platform.clone(),
             unsafe_setting: self.unsafe_setting.as_ref().and_then(|(_, advice)| advice.clone()),
             error: error.as_deref().map(bounded_text),
+            bypassing_user: self.bypass.user(),
+            ..Local::default()
         }
     }
 
@@ -138,6 +147,10 @@ impl MariaDb {
         if self.unsafe_setting.as_ref().is_none_or(is_due) {
             let found = self.query(self.dialect.unsafe_setting, QUICK).await?;
             self.unsafe_setting = Some((Instant::now(), Look::parse(&found).get("advice").map(bounded_text)));
+        }
+        if let Some(address) = self.address.filter(|_| !look.is_read_only() && self.bypass.is_due()) {
+            let found = Look::parse(&self.query(dialect::WRITERS, self.patience).await?);
+            block_in_place(|| self.bypass.sample(found.get("sessions").unwrap_or_default(), address));
         }
         Ok(look)
     }
@@ -159,6 +172,17 @@ impl MariaDb {
         }
         let position = look.received();
         self.applier = self.applier_in(look);
+        if let Some(last) = self.last_own_entry(look) {
+            let has_own_data = self.own_data == Some(last);
+            let standby = Standby {
+                position,
+                may_have_forgotten: true,
+                has_own_data,
+                has_diverged: Some(false),
+                ..Standby::default()
+            };
+            return (Server::Standby(standby), None);
+        }
         let is_streaming = look.is_streaming();
         let client = is_streaming.then(|| self.ask_primary(self.dialect.position));
         let target = block_in_place(|| self.catch_up.target(self.applier, client));
@@ -172,6 +196,7 @@ impl MariaDb {
             has_slots: !look.nodes("accounts").is_empty(),
             may_have_forgotten: target.is_none_or(|lsn| position.lsn < lsn),
             has_diverged: Some(has_diverged || look.is_refused()),
+            ..Standby::default()
         };
         (Server::Standby(standby), look.replication_error())
     }

@@ -13,7 +13,8 @@ skip_slave_start = 1
 init_rpl_role = MASTER
 log_slave_updates = 1
 gtid_domain_id = 0
-gtid_strict_mode = 1",
+gtid_strict_mode = 1
+loose_slave_connections_needed_for_purge = 0",
     options_argument: "--mysqld",
     account: "grant all on *.* to mysql@localhost identified via unix_socket with grant option",
     server: "mariadbd",
@@ -26,7 +27,7 @@ gtid_strict_mode = 1",
     begin: BEGIN,
     look: LOOK,
     unsafe_setting: UNSAFE_SETTING,
-    position: "select @@gtid_binlog_pos as applied",
+    position: "select @@gtid_binlog_pos as applied, @@gtid_binlog_state as history",
     commit: r"drop database if exists stead_none; select @@last_gtid as applied\G do 0",
     stop_waiting: "set global rpl_semi_sync_master_enabled = 0",
     stop_receiving: "stop slave io_thread",
@@ -53,9 +54,11 @@ load="$load --user=mysql --skip-print-query-on-error"
 position='--gtid --master-data'
 last='reset slave all; reset master; set @at = @@gtid_slave_pos; set global gtid_binlog_state = @at;'"#;
 
-/// The earlier session may end by itself meanwhile, which is error 1094.
+/// The earlier session may end by itself meanwhile, which is error 1094. From 11.4 on, a server without replicas would
+/// never delete a binary log; the setting is repeated here for one that was started before the file had it.
 const BEGIN: &str = "
-set sql_log_bin = 0, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400;
+set sql_log_bin = 0, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400
+  /*M!110403 , global slave_connections_needed_for_purge = 0 */;
 delimiter //
 begin not atomic
   declare continue handler for 1094 begin end;
@@ -66,7 +69,7 @@ do get_lock('stead', 1)";
 
 /// Beside an aggregate of `global_status`, MariaDB 10.11 returns wrong variables.
 const LOOK: &str = r"
-select @@read_only as read_only, @@global.server_id as server_id, @@port as port, @@gtid_binlog_pos as applied,
+select @@read_only as read_only, @@global.server_id as server_id, @@port as port, @@gtid_binlog_pos as applied, @@gtid_binlog_state as history,
   @@report_host = 'stead' as has_settings, @@rpl_semi_sync_master_enabled as waits, @@rpl_semi_sync_master_timeout as timeout,
   @@rpl_semi_sync_master_wait_no_slave and @@rpl_semi_sync_master_wait_point = 'AFTER_SYNC' as is_strict,
   (select group_concat(user) from mysql.global_priv where user regexp '^stead_[0-9]+$') as accounts,

@@ -89,7 +89,14 @@ impl Postgres {
         if self.directory.postmaster().is_some() {
             return Ok(());
         }
-        started.and(Err(Error::Refused("it ended at once. See its log in /var/log/postgresql".into())))
+        match self.last_fatal_line() {
+            Some(line) => Err(Error::Refused(format!(
+                "{}. See its log in /var/log/postgresql",
+                line.trim_end_matches('.')
+            ))),
+            None => started
+                .and(Err(Error::Refused("it ended at once. See its log in /var/log/postgresql".into()))),
+        }
     }
 
     async fn stop(&mut self) -> Result<(), Error> {

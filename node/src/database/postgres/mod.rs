@@ -6,6 +6,7 @@
 mod actions;
 mod backup;
 mod container;
+mod diagnosis;
 mod directory;
 mod scripts;
 mod sessions;
@@ -27,11 +28,13 @@ use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
+use super::bypass::Bypass;
 use super::disk::read_text;
 use super::error::Error;
 use super::password::Password;
 use super::program::print;
 use super::session::Session;
+use diagnosis::Login;
 pub(crate) use directory::programs_of;
 use directory::{Directory, Postmaster};
 
@@ -56,6 +59,10 @@ pub(super) struct Postgres {
     session: Option<Session>,
     /// With the time of the check.
     unsafe_setting: Option<(Instant, Option<String>)>,
+    /// Why the copy is paused, with the time of the check.
+    pause: Option<(Instant, String)>,
+    login: Login,
+    bypass: Bypass,
 }
 
 impl Postgres {
@@ -90,6 +97,9 @@ impl Postgres {
             postmaster: None,
             session: None,
             unsafe_setting: None,
+            pause: None,
+            login: Login::default(),
+            bypass: Bypass::default(),
         };
         postgres.platform = postgres.platform().await?;
         Ok(postgres)
@@ -101,7 +111,7 @@ impl Postgres {
 
     pub(super) async fn observe(&mut self) -> Local {
         let (server, error) = match self.look().await {
-            Ok(server) => (server, None),
+            Ok(server) => (server, self.pause.as_ref().map(|(_, why)| why.clone())),
             Err(Error::Stopped) => (Server::Stopped, None),
             Err(Error::Timeout) => (Server::Hung, Some("PostgreSQL does not answer".into())),
             // It is starting or stopping.
@@ -121,6 +131,8 @@ impl Postgres {
             platform: self.platform.clone(),
             unsafe_setting,
             error: error.as_deref().map(bounded_text),
+            bypassing_user: self.bypass.user(),
+            ..Local::default()
         }
     }
 
@@ -136,7 +148,21 @@ impl Postgres {
             self.unsafe_setting = Some((Instant::now(), Some(advice).filter(|it| !it.is_empty())));
         }
         let has_password = read_text(&self.directory.side.join("password")) == Some(self.password_file());
-        Ok(serde_json::from_str::<sql::Look>(&look)?.into_server(has_password.then_some(&self.conninfo)))
+        let server =
+            serde_json::from_str::<sql::Look>(&look)?.into_server(has_password.then_some(&self.conninfo));
+        self.check_login()?;
+        if !matches!(&server, Server::Standby(standby) if standby.is_paused) {
+            self.pause = None;
+        } else if self.pause.as_ref().is_none_or(|(at, _)| at.elapsed() >= CHECK_SETTINGS_EVERY) {
+            self.pause = Some((Instant::now(), self.explain_pause().await?));
+        }
+        if let Some(address) =
+            self.address().filter(|_| matches!(server, Server::Writable(_)) && self.bypass.is_due())
+        {
+            let sessions = self.query(sql::WRITERS, self.patience).await?;
+            block_in_place(|| self.bypass.sample(&sessions, address));
+        }
+        Ok(server)
     }
 
     /// Connects if necessary. After an error or a cancellation, the next query has a new session.
@@ -163,10 +189,14 @@ impl Postgres {
         if !postmaster.is_ready {
             return Err(Error::Refused("PostgreSQL is starting or stopping".into()));
         }
+        let mut session = Session::open(self.psql(postmaster))?;
+        session.query(first).await.map(|rows| (session, rows))
+    }
+
+    fn psql(&self, postmaster: &Postmaster) -> Command {
         let mut psql = self.directory.client("psql", &self.programs, postmaster);
         psql.envs([("PGAPPNAME", "stead"), ("PGOPTIONS", OPTIONS)]);
-        let mut session = Session::open(psql)?;
-        session.query(first).await.map(|rows| (session, rows))
+        psql
     }
 
     fn command(&self, program: &str) -> Command {

@@ -28,7 +28,7 @@ sync ."#;
 
 pub(super) const START: &str = r#"
 pg_ctl start --silent --pgdata "$DATA" --log "$SIDE/log" --timeout 2 < /dev/null > /dev/null 2>&1 ||
-    { grep -E 'FATAL|PANIC' "$SIDE/log" | tail -n 1 >&2; exit 1; }"#;
+    { grep -E 'FATAL|PANIC|DETAIL: +max_' "$SIDE/log" | tail -n 1 >&2; exit 1; }"#;
 
 /// A rewind or a copy stops PostgreSQL, so this comes first.
 pub(super) const LOG_IN: &str = r#"psql -XwqAt --dbname "$TEXT dbname=postgres" --command '' "#;

@@ -27,6 +27,7 @@ prepare look as select json_build_object(
   'timeline', (select ('x' || left(max(f collate \"C\"), 8))::bit(32)::bigint from pg_ls_dir('pg_wal') f where f ~ '^[0-9A-F]{24}$'),
   'checkpointed', (select timeline_id from pg_control_checkpoint()),
   'is_streaming', exists (select from pg_stat_wal_receiver where status = 'streaming'),
+  'is_paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
   'names', current_setting('synchronous_standby_names'),
   'conninfo', case when current_setting('restart_after_crash') = 'off' then current_setting('primary_conninfo') end,
   'slots', array(select json_build_array(slot_name, wal_status is distinct from 'lost') from pg_replication_slots),
@@ -54,6 +55,11 @@ select advice from (values
     case when netmask ~ '^[0-9.]+$' then inet '127.0.0.1' & netmask::inet = address::inet & netmask::inet else netmask is null end),
     'pg_hba.conf trusts 127.0.0.1, where the other servers will connect from; use scram-sha-256')
 ) checks (fails, advice) where fails limit 1";
+
+/// For `Bypass::sample`. Administrators, copies and monitoring have reasons to connect directly.
+pub(super) const WRITERS: &str = "
+select string_agg(usename || ':' || client_port, ',') from pg_stat_activity join pg_roles on pg_roles.oid = usesysid
+where backend_type = 'client backend' and not rolsuper and not rolreplication and not pg_has_role(usesysid, 'pg_read_all_stats', 'member')";
 
 /// A report on a copy can hold a lock that keeps the promotion waiting.
 pub(super) const END_SESSIONS: &str = "select count(pg_terminate_backend(pid)) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()";
@@ -84,6 +90,7 @@ pub(super) struct Look {
     timeline: u32,
     checkpointed: u32,
     is_streaming: bool,
+    is_paused: bool,
     names: String,
     conninfo: Option<String>,
     /// With whether each is usable.
@@ -105,8 +112,8 @@ impl Look {
                 is_streaming: self.is_streaming,
                 is_configured,
                 has_slots,
-                may_have_forgotten: false,
-                has_diverged: None,
+                is_paused: self.is_paused,
+                ..Standby::default()
             });
         }
         let sender = |(role, flushed, replayed): &(String, u64, u64)| {

@@ -7,7 +7,7 @@
 
 mod accounts;
 mod files;
-mod packages;
+pub(crate) mod packages;
 mod places;
 mod scanner;
 #[cfg(test)]

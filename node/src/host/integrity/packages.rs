@@ -49,7 +49,7 @@ pub(super) fn status(root: &Root) -> Option<Stamp> {
 }
 
 /// Whether apt or dpkg is at work, so that files and checksums may not fit each other yet.
-pub(super) fn is_busy(root: &Root) -> bool {
+pub(crate) fn is_busy(root: &Root) -> bool {
     let is_held =
         |file| fcntl_getlk(file, &Flock::from(FlockType::WriteLock)).is_ok_and(|holder| holder.is_some());
     LOCKS.iter().filter_map(|lock| root.open(lock)).any(is_held)

@@ -53,8 +53,10 @@ pub(crate) struct Arguments {
 pub(crate) fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let engine =
         if arguments.mariadb || arguments.mysql.is_some() { Engine::MariaDb } else { Engine::Postgres };
-    let all =
-        Vec::from_iter(Fault::value_variants().iter().copied().filter(|fault| fault.applies_to(engine)));
+    let applies = |fault: &Fault| {
+        fault.applies_to(engine) && (arguments.mysql.is_none() || *fault != Fault::CopyIsMaintained)
+    };
+    let all = Vec::from_iter(Fault::value_variants().iter().copied().filter(applies));
     let needs_disks = arguments.fault.is_empty()
         || arguments.fault.iter().chain(&arguments.then).any(|it| it.needs_disks());
     let is_measurement = arguments.backup.is_some() || arguments.compare.is_some() || arguments.wiki;

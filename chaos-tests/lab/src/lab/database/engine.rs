@@ -28,6 +28,8 @@ pub(super) struct Dialect {
     pub(super) timeline: &'static str,
     /// Holds a lock on `entries` for 40 s.
     pub(super) report: &'static str,
+    /// Keeps a copy from applying the log.
+    pub(super) halt: &'static str,
     /// Opens a session of the application, with the programs in this directory.
     pub(super) connect: fn(&str) -> Option<Session>,
 }
@@ -51,6 +53,7 @@ psql -c "create role shop login password 'secret'; create table entries (client 
     all: "select client, number from entries order by 1, 2",
     timeline: "returning ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int",
     report: "select count(*), pg_sleep(40) from entries",
+    halt: "select pg_wal_replay_pause()",
     connect: |programs| Session::open(client(&format!("{programs}/psql"), [APPLICATION])).ok(),
 };
 
@@ -93,6 +96,7 @@ mariadb -u mysql -e "create database shop; create table shop.entries (id serial 
     all: "select concat(client, '|', number) from entries order by client, number",
     timeline: "; select @@global.server_id",
     report: "select count(*), sleep(40) from entries",
+    halt: "stop replica sql_thread",
     connect: |_| Session::open_mariadb(client("mariadb", MARIADB_APPLICATION.split(' '))).ok(),
 };
 

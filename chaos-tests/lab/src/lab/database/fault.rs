@@ -54,6 +54,10 @@ pub enum Fault {
     ClocksStep,
     /// The database dies while a report on the copy holds up an `ALTER TABLE` there.
     ReportBlocksCopy,
+    /// The operator runs `FLUSH PRIVILEGES` and `ANALYZE TABLE` on MariaDB's copy.
+    CopyIsMaintained,
+    /// The operator stops or pauses the copy's replication.
+    CopyIsHalted,
 }
 
 /// When a second fault strikes.
@@ -115,6 +119,9 @@ pub fn play(
             let is_over = !is_single || checker.first_write(&[0, 1, 2], struck + LASTS / 2).is_some();
             Ok((is_over && struck.elapsed() >= LASTS).then_some(()))
         })?;
+        if place == 0 && matches!(group, [fault] if fault.strikes_copy()) {
+            try_promised_takeover(lab, checker, servers)?;
+        }
         repair(lab)?;
     }
     // After many faults in a row, a keeper pauses for up to two minutes.
@@ -122,6 +129,26 @@ pub fn play(
     let repaired = Instant::now();
     lab.until("a write succeeds after the repair", |_| Ok(checker.first_write(&[0, 1, 2], repaired)))?;
     Ok(checker.longest_pause(&[0, 1, 2], begun))
+}
+
+/// If `stead what-if` or `stead status` says that the copy could take over, the primary's server dies, and it must.
+fn try_promised_takeover(
+    lab: &mut DatabaseLab,
+    checker: &Checker,
+    [primary, copy]: [usize; 2],
+) -> anyhow::Result<()> {
+    let name = lab.record()?.0.state.name_of(lab.mesh.player(primary)?.id);
+    let mut printed = |arguments: &str| lab.stead(arguments).unwrap_or_else(|error| error.to_string());
+    let is_promised = printed(&format!("what-if --without {name}")).contains("would be the primary")
+        || printed("status --json").contains("\"protected\"");
+    if !is_promised {
+        return Ok(());
+    }
+    Fault::ServerDies.inject(lab, [primary, copy])?;
+    let died = Instant::now();
+    lab.until("the copy takes over, as promised", |_| {
+        Ok(checker.first_write(&[copy], died + LASTS / 2).map(drop))
+    })
 }
 
 impl Fault {
@@ -143,8 +170,24 @@ impl Fault {
     /// MariaDB is one process. It also waits for times of day, which the kernel would not see stepped.
     #[must_use]
     pub fn applies_to(self, engine: Engine) -> bool {
-        engine == Engine::Postgres
-            || !matches!(self, Self::PostmasterDies | Self::BackendDies | Self::ClocksStep)
+        match engine {
+            Engine::Postgres => self != Self::CopyIsMaintained,
+            Engine::MariaDb => !matches!(self, Self::PostmasterDies | Self::BackendDies | Self::ClocksStep),
+        }
+    }
+
+    const fn strikes_copy(self) -> bool {
+        matches!(
+            self,
+            Self::CopyDies
+                | Self::CopyPauses
+                | Self::CopyIsRestored
+                | Self::CopyLosesPower
+                | Self::CopyDiskIsFull
+                | Self::CopyDiskIsSlow
+                | Self::CopyIsMaintained
+                | Self::CopyIsHalted
+        )
     }
 
     /// Whether writes must go on while it lasts, with either engine.
@@ -194,6 +237,8 @@ impl Fault {
                 drop(lab.server(primary)?.shell(&format!("timeout 1 {client} '{alter}'")));
                 Self::DatabaseDies.inject(lab, [primary, copy])?;
             }
+            Self::CopyIsMaintained => drop(lab.sql(copy, "flush privileges; analyze table entries")),
+            Self::CopyIsHalted => drop(lab.sql(copy, dialect(&lab.installation).halt)),
             Self::ServerIsCutOff => lab.mesh.set_partitioned(primary, true)?,
             Self::LinkIsCut => lab.mesh.lab.partition(&[&[here], &[there]])?,
             Self::LinkIsCutOneWay => lab.mesh.lab.cut(there, here)?,
@@ -221,6 +266,10 @@ fn repair(lab: &mut DatabaseLab) -> anyhow::Result<()> {
         server.boot()?;
     }
     (0..2).try_for_each(|i| {
+        if lab.engine == Engine::Postgres {
+            // That fails on a primary, and a copy that has restarted is not paused.
+            drop(lab.sql(i, "select pg_wal_replay_resume()"));
+        }
         lab.until("the disk has room", |lab| {
             lab.server(i)?.shell_as("root", "rm -f /run/database/filler.*").map(|_| Some(()))
         })
