@@ -70,6 +70,17 @@ pub(crate) fn new_node(text: &str) -> Result<(Name, String), String> {
     }
 }
 
+/// In Unix milliseconds.
+pub(crate) fn moment(text: &str) -> Result<u64, String> {
+    let text = text.trim().to_uppercase();
+    let text = text.trim_end_matches("UTC").trim_end().replace(" +", "+").replace(" -", "-");
+    let at = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}Z").parse());
+    let unix_ms = at.ok().and_then(|at| at.as_millisecond().try_into().ok());
+    unix_ms.ok_or_else(|| {
+        "write a date and a time, such as '2027-03-01 14:05' or '2027-03-01 15:05:30+01:00'".into()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

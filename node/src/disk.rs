@@ -1,9 +1,10 @@
 //! The room that backups and copies of files leave on a disk, which the site and the agent's store share.
 
 use std::ffi::OsStr;
-use std::fs::{File, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::Path;
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,21 @@ pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
         ));
     }
     Ok(())
+}
+
+/// The free bytes on the disk of `path`, or `None` if that cannot be told.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    rustix::fs::statvfs(path).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// Replaces a file durably. Its directory is made if it is missing, for the agent alone.
+pub(crate) fn replace_private(path: &Path, mut content: impl io::Read) -> io::Result<()> {
+    let (directory, new) = (path.with_file_name(""), path.with_extension("new"));
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    let written = File::create(&new)
+        .and_then(|mut file| io::copy(&mut content, &mut file).and_then(|_| file.sync_all()));
+    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
+    fs::rename(new, path).and_then(|()| File::open(directory)?.sync_all())
 }
 
 /// Removes trees that another user has written. `rm` follows no link, and copes with any depth.

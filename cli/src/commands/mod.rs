@@ -19,6 +19,7 @@ mod doctor;
 mod drain;
 mod drill;
 mod endpoints;
+mod files;
 mod firewall;
 pub mod help;
 mod host_key;
@@ -109,6 +110,8 @@ enum Command {
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     #[command(subcommand)]
+    Files(files::FilesCommand),
+    #[command(subcommand)]
     Firewall(firewall::FirewallCommand),
     Watch(watch::WatchArgs),
     #[command(subcommand)]
@@ -164,6 +167,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
         Command::Backup(args) => on_runtime(session()?, async |s| backup::run(s, args).await),
         Command::Database(args) => on_runtime(session()?, async |s| database::run(s, args).await),
+        Command::Files(args) => on_runtime(session()?, async |s| files::run(s, args).await),
         Command::Firewall(args) => on_runtime(session()?, async |s| firewall::run(s, args).await),
         Command::Inspect(args) => on_runtime(session()?, async |s| inspect::run(s, args).await),
         Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),

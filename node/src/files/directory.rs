@@ -1,15 +1,19 @@
 //! The thread of one directory: scan it, take each peer's changes, report, pause.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stead_proto::files::FilesSeen;
+use stead_proto::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
+use super::brake::{self, Brake};
 use super::follower::Follower;
 use super::job::{Job, PATIENCE, silence_text};
-use super::replica::{Replica, Scan};
+use super::replica::{Braking, Replica, Scan};
 
 /// Without changes, the index is stored only so that the trash is emptied.
 const STORE_EVERY_IDLE: Duration = Duration::from_secs(3_600);
@@ -21,7 +25,7 @@ const PAUSE_PER_WORK: u32 = 20;
 struct Stored {
     /// When it began, how long it took, and the sequence that it had.
     last: Option<(Instant, Duration, u64)>,
-    failure: Option<std::io::Error>,
+    failure: Option<io::Error>,
 }
 
 impl Stored {
@@ -43,11 +47,21 @@ impl Stored {
 }
 
 /// Ends when the settings change, or the agent ends.
-pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica) {
+pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) {
     let (mut followers, mut run, mut since) = (BTreeMap::<NodeId, Follower>::new(), 0, Instant::now());
-    let (mut stored, mut problem) = (Stored::default(), None);
+    let (mut stored, mut problem, mut brake) = (Stored::default(), None, Brake::load(home));
     while job.is_wanted() {
-        let (scan, mut has_more) = (replica.scan(), false);
+        let request = brake.request(job);
+        let braking = match (brake::is_on(job), brake.now.is_held) {
+            (false, _) => Braking::Off,
+            (true, false) => Braking::On,
+            (true, true) => Braking::Holding,
+        };
+        let (scan, mut has_more) = (replica.scan(braking), false);
+        brake.now.is_held = scan.as_ref().map_or(brake.now.is_held, |scan| scan.is_held);
+        let obeyed =
+            request.filter(|_| scan.is_ok()).map_or(Ok(()), |request| obey(replica, &mut brake, request));
+        let obeyed = obeyed.and(brake.store());
         if std::mem::replace(&mut run, replica.run()) != run {
             (followers, since) = (BTreeMap::new(), Instant::now());
         }
@@ -62,10 +76,31 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica) {
         let mut seen = seen((job, replica), &scan, &followers, (since, PATIENCE + 4 * pause));
         let failure =
             stored.failure.as_ref().map(|error| format!("cannot store its index of {}: {error}", job.name));
-        seen.problem = failure.or(seen.problem);
+        let disobeyed =
+            obeyed.err().map(|error| format!("cannot carry out the last `stead files` command: {error}"));
+        let what = format!("lost many files of {} at once", job.name);
+        let held = (brake.now.is_held && scan.is_ok()).then(|| brake::held_text(job, &what));
+        seen.problem = disobeyed.or(held).or(failure).or(seen.problem);
+        (seen.is_held, seen.answer) = (brake.now.is_held, brake.now.answer);
         job.report(seen, &mut problem);
         job.pause(if has_more { Duration::ZERO } else { pause });
     }
+}
+
+/// Follows a scan, which has passed on what the request accepts.
+fn obey(replica: &Replica, brake: &mut Brake, request: FilesRequest) -> io::Result<()> {
+    let answer = match request.order {
+        FilesOrder::Reject if brake.now.is_held => {
+            replica.reject(request.index)?;
+            brake.now.is_held = false;
+            FilesAnswer::Done
+        }
+        FilesOrder::Accept(_) | FilesOrder::Reject => FilesAnswer::Done,
+        FilesOrder::Restore(unix_ms) => FilesAnswer::RestoredFiles(replica.restore(request.index, unix_ms)?),
+    };
+    brake.answer(request, answer);
+    // Otherwise the next agent would find the rejected files in the index, and hold their loss again.
+    replica.store()
 }
 
 /// The texts name nothing that keeps changing, because each new text is a line in the incident.

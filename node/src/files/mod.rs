@@ -5,6 +5,7 @@
 //!
 //! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
 
+mod brake;
 mod directory;
 mod follower;
 mod index;
@@ -134,7 +135,7 @@ fn start(
         // On Linux, this concerns only the thread. Any process may lower its priority.
         let _ = rustix::process::nice(NICENESS);
         match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
-            (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica),
+            (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica, &home),
             (Ok(runtime), Shared::Sqlite(offer)) => sqlite::run(&job, &runtime, &offer, &home),
             (Err(error), _) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
         }

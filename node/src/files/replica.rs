@@ -3,8 +3,8 @@
 //! **Invariant.** A file is replaced or deleted only right after it was compared with the index, and only once its
 //! old content is in the trash or beside it. One thread changes a replica; any may read it.
 
-use std::collections::BTreeSet;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, Metadata};
 use std::io::{self, Read as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use sha2::{Digest as _, Sha256};
+use stead_proto::files::brake::Losses;
 use stead_proto::files::{Content, Entry, FilePath, Merge};
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
@@ -19,13 +20,15 @@ use stead_proto::limits::FILES_MAX;
 use super::index::{Index, Known};
 use super::messages::{Answer, CHUNK_BYTES, Cursor, Question};
 use super::trash::Trash;
-use super::tree::{Partial, Tree};
+use super::tree::{Partial, Tree, modified_unix_ms};
 use crate::clock;
 use crate::disk::{Stamp, ensure_room};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
+/// A file that a new index finds, and that is older than this, counts as changed at its own time.
+const OLD_AFTER_MS: u64 = 60_000;
 
 pub(super) struct Replica {
     me: NodeId,
@@ -42,6 +45,17 @@ struct Inner {
     run: u64,
     /// The directory, and when its last scan began. `None` while it is not usable.
     scanned: Option<(Arc<Tree>, Instant)>,
+    /// The files that are gone or were replaced by older ones, and that the index still has as they were.
+    lost: BTreeMap<FilePath, Option<Stamp>>,
+}
+
+/// How a scan treats a mass deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Braking {
+    Off,
+    On,
+    /// The last scan has held one.
+    Holding,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +65,7 @@ pub(super) struct Scan {
     pub(super) failure: Option<String>,
     /// The time that it takes even if nothing has changed.
     pub(super) cost: Duration,
+    pub(super) is_held: bool,
 }
 
 /// What is at a path.
@@ -67,7 +82,7 @@ impl Replica {
             me,
             path: path.into(),
             home,
-            inner: Inner { index, run: crate::sys::random(), scanned: None }.into(),
+            inner: Inner { index, run: crate::sys::random(), ..Inner::default() }.into(),
         }
     }
 
@@ -85,9 +100,9 @@ impl Replica {
     }
 
     /// Brings the index up to date. The error completes a sentence that begins with the directory's path.
-    pub(super) fn scan(&self) -> Result<Scan, String> {
+    pub(super) fn scan(&self, braking: Braking) -> Result<Scan, String> {
         let begun = Instant::now();
-        let scanned = Tree::open(&self.path).and_then(|tree| Ok((self.scan_tree(&tree)?, tree)));
+        let scanned = Tree::open(&self.path).and_then(|tree| Ok((self.scan_tree(&tree, braking)?, tree)));
         let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
         self.inner_mut().scanned = Some((tree.into(), begun));
         Ok(scan)
@@ -144,6 +159,13 @@ impl Replica {
         if self.known(path).is_none() && self.inner().index.files.len() >= 2 * FILES_MAX {
             return Err(io::Error::other("too many files have been there in the last 60 days"));
         }
+        // A look at the file would pass on a deletion that no scan has judged.
+        if self
+            .known(path)
+            .is_some_and(|own| entry.merge(Some(&own.entry), clock::unix_ms()) == Merge::Ignore)
+        {
+            return Ok(true);
+        }
         let merge = decide()?;
         let next = match &merge {
             Merge::Ignore => return Ok(true),
@@ -183,7 +205,41 @@ impl Replica {
         Ok(true)
     }
 
-    fn scan_tree(&self, tree: &Tree) -> Result<Scan, String> {
+    /// Has the lost files fetched again, for the request with this log index. Older ones in their places go to the trash.
+    pub(super) fn reject(&self, index: u64) -> io::Result<()> {
+        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let lost = self.inner().lost.clone();
+        for path in lost.keys() {
+            if let Some(older) = tree.read(path)? {
+                self.trash().keep_for(index, path, older)?;
+                tree.remove(path, None)?;
+            }
+            let inner = &mut *self.inner_mut();
+            inner.index.files.remove(path);
+            inner.lost.remove(path);
+            inner.run = crate::sys::random();
+        }
+        Ok(())
+    }
+
+    /// Puts back what has come to the trash since that time, for the request with this log index. Returns how many files.
+    pub(super) fn restore(&self, index: u64, unix_ms: u64) -> io::Result<u32> {
+        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let mut count = 0_u32;
+        for (path, place) in self.trash().since(unix_ms) {
+            let (mut kept, mut partial) = (File::open(place)?, tree.begin()?);
+            let found = kept.metadata()?;
+            ensure_room(&partial.file, found.len())?;
+            io::copy(&mut kept, &mut partial.file)?;
+            partial.seal(mode_of(&found), clock::unix_ms())?;
+            tree.read(&path)?.map(|present| self.trash().keep_for(index, &path, present)).transpose()?;
+            tree.install(&partial, &path)?;
+            count = count.saturating_add(1);
+        }
+        Ok(count)
+    }
+
+    fn scan_tree(&self, tree: &Tree, braking: Braking) -> Result<Scan, String> {
         let (begun, walk) = (Instant::now(), tree.walk());
         if walk.files.len() > FILES_MAX {
             return Err(format!("has more than {FILES_MAX} files. Move caches out of it"));
@@ -191,43 +247,99 @@ impl Replica {
         // This is a new directory, or one that was emptied as a whole.
         if tree.marker() != Some(self.inner().index.id) {
             let (index, run) = (Index { id: crate::sys::random(), ..Index::default() }, crate::sys::random());
-            tree.mark(index.id).map_err(|error| format!("cannot be written: {error}"))?;
-            *self.inner_mut() = Inner { index, run, scanned: None };
+            tree.mark(index.id).map_err(|error| unwritable_text(&error))?;
+            *self.inner_mut() = Inner { index, run, ..Inner::default() };
         }
-        let doubtful: Vec<FilePath> = self.with_index(|index| {
-            let is_known = |(path, stamp): &&(FilePath, Stamp)| {
-                index.files.get(path).is_some_and(|it| it.stamp == Some(*stamp))
-            };
-            let listed = BTreeSet::from_iter(walk.files.iter().map(|(path, _)| path));
-            let missing =
-                index.files.iter().filter(|(path, it)| it.entry.content.is_some() && !listed.contains(path));
-            let changed = walk.files.iter().filter(|file| !is_known(file)).map(|(path, _)| path);
-            missing.map(|(path, _)| path).chain(changed).cloned().collect()
-        });
-        let mut scan = Scan { skipped: walk.skipped, failure: walk.failure, cost: begun.elapsed() };
+        let is_new = self.inner().index.sequence == 0;
+        let mut scan = Scan { skipped: walk.skipped, failure: walk.failure, ..Scan::default() };
+        let (doubtful, mut lost) = self.doubtful(&walk.files, braking);
+        scan.cost = begun.elapsed();
         for path in doubtful {
-            match self.refresh(tree, &path) {
-                Ok(is_copied) => scan.skipped = scan.skipped.saturating_add((!is_copied).into()),
+            let known = self.known(&path);
+            let before = known.as_ref().and_then(|known| known.entry.content);
+            match look(tree, &path, known.as_ref()) {
+                Ok(Found::Database) => scan.skipped = scan.skipped.saturating_add(1),
+                Ok(Found::Nothing) if before.is_some() => drop(lost.insert(path, None)),
+                Ok(Found::File(now, stamp)) if before.is_some_and(|before| is_reverted(&before, &now)) => {
+                    lost.insert(path, stamp);
+                }
+                // Otherwise the files of an old image would win every conflict.
+                Ok(Found::File(now, stamp))
+                    if is_new && now.modified_unix_ms.saturating_add(OLD_AFTER_MS) < clock::unix_ms() =>
+                {
+                    self.record(&path, Some(now), stamp, now.modified_unix_ms);
+                }
+                Ok(Found::File(now, stamp)) => self.record(&path, Some(now), stamp, clock::unix_ms()),
+                Ok(Found::Nothing) => {}
                 Err(error) => scan.failure = scan.failure.or(Some(format!("{path}: {error}"))),
             }
         }
+        let losses = self.judge(&lost, braking);
+        if losses == Losses::PassOn {
+            for path in std::mem::take(&mut lost).into_keys() {
+                if let Err(error) = self.refresh(tree, &path) {
+                    scan.failure = scan.failure.or(Some(format!("{path}: {error}")));
+                }
+            }
+        }
+        (self.inner_mut().lost, scan.is_held) = (lost, losses == Losses::Hold);
         Ok(scan)
+    }
+
+    /// The files that may have changed, and those that are as lost as at the last scan.
+    fn doubtful(
+        &self,
+        files: &[(FilePath, Stamp)],
+        braking: Braking,
+    ) -> (Vec<FilePath>, BTreeMap<FilePath, Option<Stamp>>) {
+        let Inner { index, lost, .. } = &*self.inner();
+        let listed = BTreeMap::from_iter(files.iter().map(|(path, stamp)| (path, *stamp)));
+        let mut still_lost = lost.clone();
+        still_lost.retain(|path, stamp| braking == Braking::Holding && *stamp == listed.get(path).copied());
+        let missing =
+            index.files.iter().filter(|(path, it)| it.entry.content.is_some() && !listed.contains_key(path));
+        let changed = files
+            .iter()
+            .filter(|(path, stamp)| index.files.get(path).is_none_or(|it| it.stamp != Some(*stamp)));
+        let all = missing.map(|(path, _)| path).chain(changed.map(|(path, _)| path));
+        (all.filter(|path| !still_lost.contains_key(path)).cloned().collect(), still_lost)
+    }
+
+    /// A file that was moved is not lost.
+    fn judge(&self, lost: &BTreeMap<FilePath, Option<Stamp>>, braking: Braking) -> Losses {
+        if braking == Braking::Off || lost.is_empty() {
+            return Losses::PassOn;
+        }
+        let inner = self.inner();
+        let hashes =
+            || inner.index.files.iter().filter_map(|(path, known)| Some((path, known.entry.content?.hash)));
+        let present =
+            BTreeSet::from_iter(hashes().filter(|(path, _)| !lost.contains_key(path)).map(|(_, hash)| hash));
+        let count = |paths: &BTreeMap<_, _>| {
+            hashes().filter(|(path, hash)| paths.contains_key(*path) && !present.contains(hash)).count()
+        };
+        let [lost, lost_before, files] =
+            [count(lost), count(&inner.lost), hashes().count()].map(|it| it.try_into().unwrap_or(u64::MAX));
+        Losses::judge(lost, lost_before, files, braking == Braking::Holding)
     }
 
     /// Brings one entry up to date. Returns `false` for a file that must be left alone.
     fn refresh(&self, tree: &Tree, path: &FilePath) -> io::Result<bool> {
-        let known = self.known(path);
-        let (content, stamp) = match look(tree, path, known.as_ref())? {
+        match look(tree, path, self.known(path).as_ref())? {
             Found::Database => return Ok(false),
-            Found::Nothing => (None, None),
-            Found::File(content, stamp) => (Some(content), stamp),
-        };
-        let index = &mut self.inner_mut().index;
-        match Entry::changed(known.as_ref().map(|known| &known.entry), content, (self.me, clock::unix_ms())) {
+            Found::Nothing => self.record(path, None, None, clock::unix_ms()),
+            Found::File(content, stamp) => self.record(path, Some(content), stamp, clock::unix_ms()),
+        }
+        Ok(true)
+    }
+
+    fn record(&self, path: &FilePath, content: Option<Content>, stamp: Option<Stamp>, unix_ms: u64) {
+        let Inner { index, lost, .. } = &mut *self.inner_mut();
+        lost.remove(path);
+        match Entry::changed(index.files.get(path).map(|known| &known.entry), content, (self.me, unix_ms)) {
             Some(entry) => index.put(path, entry, stamp),
             None => index.files.get_mut(path).into_iter().for_each(|known| known.stamp = stamp),
         }
-        Ok(true)
     }
 
     fn known(&self, path: &FilePath) -> Option<Known> {
@@ -271,10 +383,21 @@ fn look(tree: &Tree, path: &FilePath, known: Option<&Known>) -> io::Result<Found
         hash.update(&chunk);
         bytes += length(&chunk);
     }
-    let modified = found.modified()?.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let modified_unix_ms = u64::try_from(modified.as_millis()).unwrap_or_default();
-    let mode = u16::try_from(found.mode() & 0o777).unwrap_or_default();
+    let modified_unix_ms = modified_unix_ms(&found);
+    let mode = mode_of(&found);
     Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
+}
+
+/// As after the restore of an old image or backup.
+fn is_reverted(before: &Content, now: &Content) -> bool {
+    now.hash != before.hash && now.modified_unix_ms < before.modified_unix_ms
+}
+
+fn unwritable_text(error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+        return "is read-only for the agent. Add it to ReadWritePaths with `systemctl edit stead`".into();
+    }
+    format!("cannot be written: {error}")
 }
 
 /// Whether the name without its ending is that of a database.
@@ -308,13 +431,19 @@ fn fetch(
         partial.file.write_all(&chunk)?;
         bytes += length(&chunk);
     }
-    (hash.finalize() == content.hash).then(|| partial.seal(content).map(|()| partial)).transpose()
+    (hash.finalize() == content.hash)
+        .then(|| partial.seal(content.mode, content.modified_unix_ms).map(|()| partial))
+        .transpose()
 }
 
 fn read_chunk(mut file: impl io::Read + io::Seek, offset: u64) -> io::Result<Vec<u8>> {
     let mut chunk = Vec::new();
     file.seek(SeekFrom::Start(offset))?;
     file.take(CHUNK_BYTES).read_to_end(&mut chunk).map(|_| chunk)
+}
+
+fn mode_of(file: &Metadata) -> u16 {
+    u16::try_from(file.mode() & 0o777).unwrap_or_default()
 }
 
 fn length(bytes: &[u8]) -> u64 {

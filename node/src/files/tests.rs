@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use sha2::{Digest as _, Sha256};
+use stead_proto::files::history::KEPT_MS;
 use stead_proto::files::{Content, Entry, FilePath};
 use stead_proto::id::NodeId;
+use stead_proto::limits::DAY_MS;
 
 use super::follower::Follower;
-use super::replica::Replica;
+use super::replica::{Braking, Replica};
 
 const NOBODY: u32 = 65_534;
 
@@ -89,7 +91,7 @@ fn what_a_peer_deletes_or_overwrites_is_in_the_trash() {
     assert_eq!(all[1].files(), [("d/changed".into(), "third".into())].into());
     let trash = super::trash::Trash(all[1].directory.path().join("home/trash"));
     assert_eq!(Vec::from_iter(read_all(&trash.0).into_values()), ["first", "first"]);
-    trash.expire(crate::clock::unix_ms() + 16 * 86_400_000);
+    trash.expire(crate::clock::unix_ms() + KEPT_MS + 2 * DAY_MS);
     assert!(read_all(&trash.0).is_empty());
 }
 
@@ -99,10 +101,82 @@ fn a_directory_that_has_vanished_is_filled_again_and_deletes_nothing() {
     all[0].write("a", "1");
     settle(&mut all);
     fs::remove_dir_all(all[0].path("")).unwrap();
-    assert!(all[0].replica.scan().unwrap_err().starts_with("does not exist"));
+    assert!(all[0].replica.scan(Braking::On).unwrap_err().starts_with("does not exist"));
     make_directory(&all[0].path(""));
     settle(&mut all);
     assert_eq!(all.map(|server| server.files().len()), [1, 1]);
+}
+
+#[test]
+fn a_mistake_with_many_files_is_held_until_it_is_rejected() {
+    let mistakes: [fn(&Server); 3] = [
+        |server| fs::remove_dir_all(server.path("2027")).unwrap(),
+        |server| {
+            fs::rename(server.path("2027"), server.directory.path().join("elsewhere")).unwrap();
+            symlink(server.directory.path().join("elsewhere"), server.path("2027")).unwrap();
+            server.replica.scan(Braking::On).unwrap();
+            fs::remove_file(server.path("2027")).unwrap();
+        },
+        |server| (0..30).for_each(|number| server.write_old(&format!("2027/{number}"), "from a backup")),
+    ];
+    for mistake in mistakes {
+        let mut all = with_photos();
+        let photos = all[0].files();
+        mistake(&all[1]);
+        // A peer that restarts lists all its files again.
+        all[0].replica.store().unwrap();
+        all[0].replica = open(0, all[0].directory.path());
+        settle(&mut all);
+        assert!(all[1].replica.scan(Braking::Holding).unwrap().is_held && all[0].files() == photos);
+
+        all[1].replica.reject(7).unwrap();
+        settle(&mut all);
+        assert!(all.iter().all(|server| server.files() == photos));
+    }
+}
+
+#[test]
+fn an_accepted_deletion_is_passed_on_and_can_be_restored() {
+    let mut all = with_photos();
+    let (photos, before) = (all[0].files(), crate::clock::unix_ms() - 1_000);
+    fs::remove_dir_all(all[1].path("2027")).unwrap();
+    all[1].replica.scan(Braking::Off).unwrap();
+    settle(&mut all);
+    assert!(all[0].files().is_empty());
+
+    assert_eq!(all[0].replica.restore(7, before + DAY_MS).unwrap(), 0);
+    assert_eq!(all[0].replica.restore(8, before).unwrap(), 30);
+    settle(&mut all);
+    assert!(all.iter().all(|server| server.files() == photos));
+}
+
+#[test]
+fn moving_many_files_is_no_mistake() {
+    let mut all = with_photos();
+    fs::rename(all[1].path("2027"), all[1].path("archive")).unwrap();
+    settle(&mut all);
+    assert!(all[0].files() == all[1].files() && all[0].files().contains_key("archive/0"));
+}
+
+#[test]
+fn the_files_of_an_old_image_lose_their_conflicts() {
+    let mut all = servers::<2>();
+    all[0].write("a", "new");
+    all[0].scan();
+    all[1].write_old("a", "old");
+    settle(&mut all);
+    assert_eq!(all.map(|server| server.files()["a"].clone()), ["new", "new"]);
+}
+
+#[test]
+fn a_directory_is_copied_although_its_owner_cannot_enter_the_one_above() {
+    let mut all = servers::<2>();
+    all[0].write("d/a", "1");
+    all.iter().for_each(|server| {
+        fs::set_permissions(&server.directory, fs::Permissions::from_mode(0o700)).unwrap()
+    });
+    settle(&mut all);
+    assert_eq!(all[1].files().len(), 1);
 }
 
 #[test]
@@ -113,7 +187,7 @@ fn links_and_sqlite_databases_are_neither_copied_nor_replaced() {
     all[1].write("shop.db", "");
     symlink("/etc/hostname", all[0].path("link")).unwrap();
     settle(&mut all);
-    assert_eq!(all[0].replica.scan().unwrap().skipped, 3);
+    assert_eq!(all[0].replica.scan(Braking::On).unwrap().skipped, 3);
     assert_eq!(all.map(|server| (server.files().len(), server.files()["shop.db"].len())), [(2, 17), (1, 0)]);
 }
 
@@ -150,6 +224,13 @@ fn a_directory_of_root_or_behind_a_link_is_refused() {
     let refusal = |path: &Path| super::tree::Tree::open(path).unwrap_err();
     assert!(refusal(Path::new("/etc")).starts_with("belongs to root"));
     assert!(refusal(&server.path("link/files")).contains("has a link"));
+}
+
+fn with_photos() -> [Server; 2] {
+    let mut all = servers();
+    (0..30).for_each(|number| all[0].write(&format!("2027/{number}"), &number.to_string()));
+    settle(&mut all);
+    all
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -203,7 +284,7 @@ fn settle(all: &mut [Server]) {
 
 impl Server {
     fn scan(&mut self) {
-        assert_eq!(self.replica.scan().unwrap().failure, None);
+        assert_eq!(self.replica.scan(Braking::On).unwrap().failure, None);
         if std::mem::replace(&mut self.run, self.replica.run()) != self.run {
             self.followers.clear();
         }
@@ -217,6 +298,12 @@ impl Server {
         make_directory(self.path(name).parent().unwrap());
         fs::write(self.path(name), content).unwrap();
         give_away(&self.path(name));
+    }
+
+    fn write_old(&self, name: &str, content: &str) {
+        self.write(name, content);
+        let yesterday = std::time::SystemTime::now() - Duration::from_millis(DAY_MS);
+        fs::File::open(self.path(name)).unwrap().set_modified(yesterday).unwrap();
     }
 
     fn files(&self) -> BTreeMap<String, String> {

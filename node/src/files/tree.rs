@@ -4,8 +4,9 @@
 //! So neither that user nor a hostile peer gets at a file outside it.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
-use stead_proto::files::{Content, FilePath, RESERVED};
+use stead_proto::files::{FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 
 use crate::disk::Stamp;
@@ -26,6 +27,7 @@ const PARTIAL: &str = ".stead-partial";
 
 #[derive(Debug)]
 pub(crate) struct Tree {
+    /// Leads to `root` through /proc. The owner may have no access to a directory above it, as with Docker's volumes.
     path: PathBuf,
     root: File,
     /// User and group.
@@ -69,7 +71,8 @@ impl Tree {
         if found.uid() == 0 {
             return Err("belongs to root. Give it to the application's user".into());
         }
-        Ok(Self { path: path.into(), root, owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
+        let path = format!("/proc/self/fd/{}", root.as_raw_fd()).into();
+        Ok(Self { path, root, owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
     }
 
     pub(super) fn marker(&self) -> Option<u64> {
@@ -91,7 +94,8 @@ impl Tree {
         while let Some(directory) = directories.pop().filter(|_| walk.files.len() <= FILES_MAX) {
             match self.as_owner(|| self.list(&directory, &mut walk, &mut directories)) {
                 Err(error) if !is_absent(&error) => {
-                    walk.failure.get_or_insert(format!("{directory:?}: {error}"));
+                    let inner = Path::new(".").join(directory.strip_prefix(&self.path).unwrap_or(&directory));
+                    walk.failure.get_or_insert(format!("{inner:?}: {error}"));
                 }
                 Ok(()) | Err(_) => {}
             }
@@ -220,9 +224,9 @@ impl Tree {
 
 impl Partial {
     /// The file is on the disk before it has its name: after a power cut, an empty one would pass for a change.
-    pub(super) fn seal(&self, content: &Content) -> io::Result<()> {
-        self.file.set_permissions(Permissions::from_mode(u32::from(content.mode) & 0o777 | 0o400))?;
-        let modified = UNIX_EPOCH.checked_add(Duration::from_millis(content.modified_unix_ms));
+    pub(super) fn seal(&self, mode: u16, modified_unix_ms: u64) -> io::Result<()> {
+        self.file.set_permissions(Permissions::from_mode(u32::from(mode) & 0o777 | 0o400))?;
+        let modified = UNIX_EPOCH.checked_add(Duration::from_millis(modified_unix_ms));
         self.file.set_modified(modified.unwrap_or(UNIX_EPOCH))?;
         self.file.sync_all()
     }
@@ -232,6 +236,11 @@ impl Drop for Partial {
     fn drop(&mut self) {
         let _ = unlinkat(&self.directory, PARTIAL, AtFlags::empty());
     }
+}
+
+pub(super) fn modified_unix_ms(file: &Metadata) -> u64 {
+    let since = file.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    since.and_then(|since| since.as_millis().try_into().ok()).unwrap_or_default()
 }
 
 /// Each place is a directory and a name in it. The index must not know of a change that a power cut undoes.

@@ -6,15 +6,19 @@
 //! **Invariant.** A version replaces only those that its author had. If two servers have changed a file
 //! independently, both contents stay, and a change wins over a deletion.
 
+pub mod brake;
 mod entry;
+pub mod history;
 mod path;
 pub mod sqlite;
 
 pub use entry::{Content, Entry, Merge};
 pub use path::{FilePath, RESERVED};
 
+use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use alloc::{collections::BTreeMap, string::String};
+use brake::FilesAnswer;
 use serde::{Deserialize, Serialize};
 
 /// One directory or SQLite database on one server.
@@ -30,6 +34,12 @@ pub struct FilesSeen {
     pub behind_ms: BTreeMap<NodeId, u32>,
     /// What is wrong and what to do. It completes a sentence that begins with the server's name.
     pub problem: Option<String>,
+    /// Whether it holds a change that looks like a mistake, so that visitors should not get its files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
+    /// The index of the last request that it has carried out, and the result.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub answer: Option<(u64, FilesAnswer)>,
 }
 
 impl FilesSeen {

@@ -1,7 +1,7 @@
 //! A SQLite database on several servers: whose snapshot all of them take.
 //!
 //! One server writes. Its snapshots form a generation, and the endpoint's next holder begins the next one with its
-//! first change. The latest generation wins.
+//! first change. A generation's number is the log index of that holder's plan, so the latest holder wins.
 //!
 //! **Invariant.** Nothing is merged. A server keeps its own database beside a snapshot that lacks some of its changes.
 
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// Servers that have ever written to one database.
 const AUTHORS_MAX: usize = 64;
+/// The log names a new holder within this time, even if the old one was the leader.
+const HOLDER_KNOWN_MS: u64 = 5_000;
 
 /// That of a snapshot. A greater one replaces a lesser.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,6 +34,15 @@ pub enum Live {
     Changed,
 }
 
+/// The state of a change that looks like a mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Brake {
+    Off,
+    Holds,
+    /// An operator has accepted what it held.
+    Released,
+}
+
 /// Where a server's unpublished changes may come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -46,10 +57,16 @@ pub struct Facts<'a> {
     pub unix_ms: u64,
     /// The first server in `on`, whose database is adopted.
     pub first: Option<NodeId>,
-    pub holder: Option<NodeId>,
+    /// With the log index of its plan.
+    pub holder: Option<(NodeId, u64)>,
     pub own: Option<&'a Version>,
     pub live: Live,
+    /// For how long it has been [`Live::Changed`].
+    pub changed_ms: u64,
+    pub brake: Brake,
     pub origin: Origin,
+    /// Whether `own` was the latest snapshot until some seconds ago.
+    pub was_current: bool,
     /// The snapshots of the peers that have just answered.
     pub peers: &'a BTreeMap<NodeId, Version>,
     pub silence: Silence,
@@ -70,6 +87,8 @@ pub enum Step {
     /// A snapshot of the application's file gets this version.
     Publish(Version),
     Take(NodeId),
+    /// Take that snapshot as the own one, and leave the application's file as it is.
+    Follow(NodeId),
     /// The application has written on a server that does not hold the endpoint.
     Stray,
 }
@@ -78,16 +97,34 @@ impl Facts<'_> {
     #[must_use]
     pub fn decide(&self) -> Step {
         let best = self.peers.iter().max_by_key(|(_, version)| *version);
-        if let Some((peer, _)) = best.filter(|(_, best)| Some(*best) > self.own || self.live == Live::Missing)
-        {
-            return Step::Take(*peer);
+        let newer = best.filter(|(_, best)| Some(*best) > self.own).map(|(peer, _)| *peer);
+        let is_holder = self.holder.is_some_and(|(holder, _)| holder == self.me);
+        let is_changed = self.live == Live::Changed && self.own.is_some();
+        match (self.brake, newer) {
+            (Brake::Off, _) => {}
+            (Brake::Holds, Some(peer)) => return Step::Follow(peer),
+            (Brake::Holds, None) => return Step::Wait,
+            (Brake::Released, _) => return Step::Publish(self.next()),
+        }
+        // Visitors have seen these changes. The last ones of the old holder give way, but not a later generation.
+        let is_overruled =
+            best.zip(self.own).is_some_and(|((_, best), own)| own.author == self.me && best > own);
+        if is_changed && is_holder && self.was_current && !is_overruled {
+            return Step::Publish(self.next());
+        }
+        // It may be the holder already.
+        if is_changed && !is_holder && newer.is_some() && self.changed_ms < HOLDER_KNOWN_MS {
+            return Step::Wait;
+        }
+        if let Some(peer) = newer.or(best.filter(|_| self.live == Live::Missing).map(|(peer, _)| *peer)) {
+            return Step::Take(peer);
         }
         let may_publish = match self.own {
             _ if self.live != Live::Changed => false,
             None => self.first == Some(self.me) && self.silence == Silence::Nobody,
             // An old holder that went on publishing would keep the new one from ever beginning.
             Some(own) if own.author == self.me && self.origin == Origin::Visitors => true,
-            Some(_) if self.holder != Some(self.me) => return Step::Stray,
+            Some(_) if !is_holder => return Step::Stray,
             // A generation that began from an old snapshot would replace everything that came after it.
             Some(_) => self.silence != Silence::Recent,
         };
@@ -96,8 +133,12 @@ impl Facts<'_> {
 
     fn next(&self) -> Version {
         let mut next = self.own.cloned().unwrap_or_default();
-        let is_new_author = self.own.is_none_or(|own| own.author != self.me);
-        (next.generation, next.author) = (next.generation.saturating_add(is_new_author.into()), self.me);
+        let best = self.peers.values().max().filter(|best| Some(*best) > self.own);
+        if best.is_some() || self.own.is_none_or(|own| own.author != self.me) {
+            let latest = best.map_or(next.generation, |best| best.generation);
+            let planned = self.holder.filter(|(holder, _)| *holder == self.me).map_or(0, |(_, index)| index);
+            (next.generation, next.author) = (latest.saturating_add(1).max(planned), self.me);
+        }
         next.sequence = next.sequence.saturating_add(1);
         let before = next.changes.remove(&self.me).unwrap_or_default();
         // The lowest numbers are those of servers that were replaced long ago.
@@ -110,6 +151,12 @@ impl Facts<'_> {
 }
 
 impl Version {
+    /// When its author made it, by that server's clock.
+    #[must_use]
+    pub fn unix_ms(&self) -> u64 {
+        self.changes.get(&self.author).copied().unwrap_or_default()
+    }
+
     /// Whether a server that takes this snapshot would lose anything.
     #[must_use]
     pub fn lacks_changes_of(&self, own: Option<&Self>, live: Live) -> bool {
@@ -164,14 +211,40 @@ mod tests {
     #[test]
     fn a_server_without_the_endpoint_begins_no_generation() {
         let (own, peers) = (write(A, None, 5), BTreeMap::new());
-        assert_eq!(Facts { holder: Some(A), ..facts(B, Some(&own), &peers) }.decide(), Step::Stray);
+        assert_eq!(Facts { holder: Some((A, 0)), ..facts(B, Some(&own), &peers) }.decide(), Step::Stray);
     }
 
     #[test]
     fn an_old_holder_publishes_the_changes_of_its_visitors_and_no_later_ones() {
         let (own, peers) = (write(A, None, 5), BTreeMap::new());
-        let step = |origin| Facts { holder: Some(B), origin, ..facts(A, Some(&own), &peers) }.decide();
+        let step = |origin| Facts { holder: Some((B, 0)), origin, ..facts(A, Some(&own), &peers) }.decide();
         assert!(matches!((step(Origin::Visitors), step(Origin::Stray)), (Step::Publish(_), Step::Stray)));
+    }
+
+    #[test]
+    fn after_a_move_the_new_holder_keeps_its_changes_although_the_old_one_has_published_later() {
+        let base = write(A, None, 5);
+        let peers = [(A, write(A, Some(&base), 6))].into();
+        let moved = Facts { was_current: true, holder: Some((B, 70)), ..facts(B, Some(&base), &peers) };
+        let Step::Publish(next) = moved.decide() else { panic!("{:?}", moved.decide()) };
+        assert!(next.generation == 70 && next.lacks_changes_of(peers.get(&A), Live::Same));
+        assert_eq!(
+            Facts { holder: Some((A, 60)), changed_ms: 900, ..moved }.decide(),
+            Step::Wait,
+            "the log is late"
+        );
+    }
+
+    #[test]
+    fn a_held_change_is_neither_published_nor_replaced_until_it_is_accepted() {
+        let base = write(A, None, 5);
+        let later = write(B, Some(&base), 6);
+        let peers = [(B, later.clone())].into();
+        let step = |brake, own| Facts { brake, was_current: true, ..facts(A, Some(own), &peers) }.decide();
+        assert_eq!([step(Brake::Holds, &base), step(Brake::Holds, &later)], [Step::Follow(B), Step::Wait]);
+        let Step::Publish(accepted) = step(Brake::Released, &base) else { panic!("it is not published") };
+        let peers = [(A, accepted)].into();
+        assert_eq!(Facts { was_current: true, ..facts(B, Some(&later), &peers) }.decide(), Step::Take(A));
     }
 
     fn facts<'a>(me: NodeId, own: Option<&'a Version>, peers: &'a BTreeMap<NodeId, Version>) -> Facts<'a> {
@@ -179,10 +252,13 @@ mod tests {
             me,
             unix_ms: 0,
             first: Some(A),
-            holder: Some(me),
+            holder: Some((me, 0)),
             own,
             live: Live::Changed,
+            changed_ms: HOLDER_KNOWN_MS,
+            brake: Brake::Off,
             origin: Origin::Visitors,
+            was_current: false,
             peers,
             silence: Silence::Nobody,
         }

@@ -3,7 +3,8 @@
 use super::Mesh;
 use crate::backup::BackupSeen;
 use crate::files::FilesSeen;
-use crate::id::Name;
+use crate::id::{Name, NodeId};
+use crate::time::Instant;
 use alloc::collections::BTreeMap;
 
 impl Mesh {
@@ -15,6 +16,21 @@ impl Mesh {
     pub(super) fn take_files(&mut self, name: Name, seen: FilesSeen) {
         self.files = self.files_seen();
         self.files.insert(name, seen);
+    }
+
+    /// Whether this node holds a change that looks like a mistake.
+    pub(crate) fn holds_mistake(&self) -> bool {
+        self.files
+            .iter()
+            .any(|(name, seen)| seen.is_held && self.state.files_servers(name).contains(&self.me))
+    }
+
+    /// Whether a peer's fresh report shows a good copy of everything of which this node holds a change, and no held change.
+    pub(crate) fn reports_good_files(&self, now: Instant, node: NodeId) -> bool {
+        let Some(report) = self.reports_at(now, node) else { return false };
+        let has_copy = |name: &Name| report.files.get(name).is_some_and(|seen| seen.files > 0);
+        report.files.values().all(|seen| !seen.is_held)
+            && self.files_seen().iter().all(|(name, seen)| !seen.is_held || has_copy(name))
     }
 
     pub(super) fn backups_seen(&self) -> BTreeMap<Name, BackupSeen> {

@@ -308,7 +308,10 @@ impl Mesh {
             }
             Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Backup { name, seen } => self.take_backup(name, *seen),
-            Event::Files { name, seen } => self.take_files(name, *seen),
+            Event::Files { name, seen } => {
+                self.take_files(name, *seen);
+                self.reconsider_all(now.at, out);
+            }
             Event::Upkeep(event) => {
                 self.take_upkeep(now.at, *event);
                 self.reconsider_all(now.at, out);

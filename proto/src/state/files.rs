@@ -1,7 +1,10 @@
-//! Which servers share a directory.
+//! Which servers share a directory, and operators' requests about it.
 
 use super::State;
+use crate::command::Outcome;
+use crate::files::brake::FilesRequest;
 use crate::id::{Name, NodeId};
+use crate::reason::{Reason, Refusal};
 use crate::roster::Standing;
 use crate::site::files::FilesKind;
 use alloc::collections::BTreeSet;
@@ -13,11 +16,20 @@ impl State {
         self.site.files.get(name).map(|spec| self.trusted_among(&spec.on)).unwrap_or_default()
     }
 
-    /// The recorded holder of the endpoint that writes to a SQLite database.
+    /// The recorded holder of the endpoint that writes to a SQLite database, and the log index of that record.
     #[must_use]
-    pub fn files_holder(&self, name: &Name) -> Option<NodeId> {
+    pub fn files_holder(&self, name: &Name) -> Option<(NodeId, u64)> {
         let FilesKind::Sqlite { endpoint } = &self.site.files.get(name)?.kind else { return None };
-        Some(self.plans.get(endpoint)?.seats.first()?.node)
+        let plan = self.plans.get(endpoint)?;
+        Some((plan.seats.first()?.node, plan.index))
+    }
+
+    pub(super) fn request_files(&mut self, name: Name, request: FilesRequest) -> Result<Outcome, Refusal> {
+        if !self.site.files.contains_key(&name) {
+            return Err(Reason::NoSuchFiles { name }.into());
+        }
+        self.files.insert(name, request);
+        Ok(Outcome::Done)
     }
 
     /// The members with these names that are neither isolated nor on probation.

@@ -53,6 +53,7 @@ use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
 use crate::database::Record;
 use crate::fence::Fencing;
+use crate::files::brake::FilesRequest;
 use crate::genesis::Genesis;
 use crate::host::FirewallTrial;
 use crate::host::comparison::Baselines;
@@ -136,6 +137,9 @@ pub struct State {
     /// See [`State::rollout`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub rollouts: BTreeMap<Name, Rollout>,
+    /// The last request for each directory and SQLite database.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: BTreeMap<Name, FilesRequest>,
 }
 
 /// One version of the site.
@@ -192,6 +196,7 @@ impl State {
             absence: None,
             rebuilds: Vec::new(),
             rollouts: BTreeMap::new(),
+            files: BTreeMap::new(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! **Invariant.** An order cannot be replayed: its serial number must exceed all earlier ones of the same
 //! key, and the signature covers mesh, serial number, base version and action together.
 
+use crate::files::brake::FilesOrder;
 use crate::host::FirewallTrial;
 use crate::host::baseline::{Digest, Update};
 use crate::id::{Name, NodeId, PublicKey};
@@ -101,6 +102,8 @@ pub enum Act {
     AnnounceChanges { node: NodeId, until_unix_ms: u64 },
     /// Begin an absence that lasts until this Unix time in milliseconds, or end it.
     Away(Option<u64>),
+    /// Decide about a held change of a directory or SQLite database, or restore an earlier state.
+    Files { name: Name, order: FilesOrder },
 }
 
 /// The steps of a drill.
@@ -142,6 +145,7 @@ impl Act {
             | Self::ExpectFiles(_)
             | Self::AnnounceChanges { .. }
             | Self::Away(_)
+            | Self::Files { .. }
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -174,6 +178,9 @@ impl Act {
             Self::ExpectFiles(_) => "expect-files",
             Self::AnnounceChanges { .. } => "announce-changes",
             Self::Away(_) => "away",
+            Self::Files { order: FilesOrder::Accept(_), .. } => "files-accept",
+            Self::Files { order: FilesOrder::Reject, .. } => "files-reject",
+            Self::Files { order: FilesOrder::Restore(_), .. } => "files-restore",
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::{Invitation, SiteVersion, State};
 use crate::backup::BackupRequest;
 use crate::command::Outcome;
+use crate::files::brake::FilesRequest;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
@@ -92,6 +93,7 @@ impl State {
             Act::RunBackup { backup, prove } => {
                 self.request_backup(backup, BackupRequest { index, prove })?
             }
+            Act::Files { name, order } => self.request_files(name, FilesRequest { index, unix_ms, order })?,
             Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
             Act::AcceptFiles { node, updates } => {
                 self.accept_files(index, (node, updates), &operator, unix_ms)?
@@ -148,6 +150,7 @@ impl State {
         self.prepare_hosts_for(index, &site)?;
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
+        self.files.retain(|name, _| site.files.contains_key(name));
         self.backups.retain(|name, _| site.backups.contains_key(name));
         // A version that failed gets another try if it is applied again after a different one.
         self.rollouts.retain(|name, _| site.configuration.contains_key(name));

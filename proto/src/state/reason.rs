@@ -241,6 +241,9 @@ sentences! {
         // Absences.
         AbsenceTooLong = "an absence lasts 90 days at most";
         NotDue = "the servers' reports do not justify this step";
+
+        // Files.
+        NoSuchFiles { name: Name } = "the site shares no directory or SQLite database {name}: `stead status` shows all";
     }
 }
 

@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 88] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 89] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -113,6 +113,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 88] {
         BaselineFull;
         AbsenceTooLong;
         NotDue;
+        NoSuchFiles { name: name("main") };
     )
 }
 

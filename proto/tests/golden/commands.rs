@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 24] {
+fn acts() -> [(&'static str, Act); 25] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -41,6 +41,7 @@ fn acts() -> [(&'static str, Act); 24] {
         ExpectFiles(vec![[7; 32]]);
         AnnounceChanges { node: NodeId(300), until_unix_ms: UNIX_MS };
         Away(Some(UNIX_MS));
+        Files { name: name("up"), order: stead_proto::files::brake::FilesOrder::Reject };
     )
 }
 

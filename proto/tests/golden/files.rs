@@ -1,5 +1,6 @@
 //! Samples of directories: their settings, entries and reports.
 
+use stead_proto::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
 use stead_proto::files::sqlite::Version;
 use stead_proto::files::{Content, Entry, FilePath, FilesSeen};
 use stead_proto::id::NodeId;
@@ -7,8 +8,9 @@ use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
 use stead_proto::site::files::{FilesKind, FilesSpec};
+use stead_proto::state::State;
 
-use crate::parts::{UNIX_MS, name};
+use crate::parts::{CLUSTER, UNIX_MS, genesis, name};
 use crate::reports;
 use crate::sample::{Samples, every};
 
@@ -21,6 +23,8 @@ pub(crate) fn seen() -> FilesSeen {
         waiting: 3,
         behind_ms,
         problem: Some("is full".into()),
+        is_held: false,
+        answer: None,
     }
 }
 
@@ -49,6 +53,20 @@ pub(crate) fn add(samples: &mut Samples) {
         LIMIT,
     );
     samples.add("files::FilesSeen", seen(), LIMIT);
+    let held = FilesSeen { is_held: true, answer: Some((251, FilesAnswer::Done)), ..seen() };
+    let request = FilesRequest { index: 251, unix_ms: UNIX_MS, order: FilesOrder::Reject };
+    let answers =
+        every!(FilesAnswer: Done; RestoredFiles(300); RestoredDatabase(UNIX_MS); TooEarly(UNIX_MS); Expired;);
+    samples.add("files::FilesSeen::is_held", held, LIMIT);
+    samples.add_all(
+        "brake::FilesOrder",
+        every!(FilesOrder: Accept(NodeId(2)); Reject; Restore(UNIX_MS);),
+        LIMIT,
+    );
+    samples.add_all("brake::FilesAnswer", answers, LIMIT);
+    samples.add("brake::FilesRequest", request, LIMIT);
+    let state = State { files: [(name("up"), request)].into(), ..State::begin(CLUSTER, &genesis()) };
+    samples.add("state::State::files", state, LIMIT);
     samples.add("site::Site::files", Site { files: [(name("up"), spec)].into(), ..Site::default() }, LIMIT);
     samples.add(
         "report::Report::files",

@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 14] = [
+const UNREACHED: [(&str, &str); 15] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -35,6 +35,7 @@ const UNREACHED: [(&str, &str); 14] = [
     ("BaselineFull", "baselines came later than the sample"),
     ("AbsenceTooLong", "absences came later than the sample"),
     ("NotDue", "absences came later than the sample"),
+    ("NoSuchFiles", "directories came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.

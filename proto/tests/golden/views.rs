@@ -73,6 +73,7 @@ fn state() -> State {
         absence: None,
         rebuilds: Vec::new(),
         rollouts: BTreeMap::new(),
+        files: BTreeMap::new(),
     }
 }
 

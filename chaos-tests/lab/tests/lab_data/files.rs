@@ -1,5 +1,7 @@
 //! A directory and a SQLite database on a and b, with real agents. The unit tests of `node/src/files` cover the rules.
 
+use std::collections::BTreeMap;
+
 use anyhow::ensure;
 use stead_lab::lab::database::DatabaseLab;
 use stead_proto::id::Name;
@@ -115,6 +117,71 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
         lab.back_up(|spec| (spec.of, spec.proof.least) = (name.clone(), 3))?;
         lab.until("c makes the backup", |lab| lab.stead("backup run shop --prove").map(Some)).map(drop)
     });
+}
+
+#[needs(root, "pg_lsclusters", "sqlite3")]
+#[test]
+fn a_mistake_on_the_holder_moves_the_site_and_waits_for_the_operator() {
+    run(|lab| {
+        let on = vec!["a".parse()?, "b".parse()?];
+        let directory =
+            FilesSpec { on, path: format!("{UPLOADS}/photos"), every_ms: 1_000, kind: FilesKind::Directory };
+        let kind = FilesKind::Sqlite { endpoint: "www".parse()? };
+        let database = FilesSpec { path: format!("{UPLOADS}/shop.db"), kind, ..directory.clone() };
+        let files: BTreeMap<_, _> = [("photos".parse()?, directory), ("shop".parse()?, database)].into();
+        let sql = |text: &str| format!("sqlite3 -cmd '.timeout 30000' shop.db \"{text}\"");
+        let add = |rows: u32| {
+            let table = "pragma journal_mode = wal; create table if not exists notes (n unique)";
+            sql(&format!("{table}; insert into notes select random() from generate_series(1, {rows})"))
+        };
+        let has = |rows: u32| {
+            format!("test -s shop.db; test \"$({})\" = {rows}", sql("select count(*) from notes"))
+        };
+        (0..2).try_for_each(|i| lab.server(i)?.shell(&format!("mkdir -p {UPLOADS}/photos")).map(drop))?;
+        inside(lab, 0, &format!("{}; for n in $(seq 40); do echo $n > photos/$n; done", add(500)))?;
+        hold(lab, 0)?;
+        lab.order(&Act::Drain { node: lab.mesh.player(1)?.id, drained: false })?;
+        lab.until("the site has both", |lab| {
+            lab.mesh.change_site(|site| site.files.clone_from(&files)).map(Some)
+        })?;
+        until(lab, 1, &format!("{}; test $(ls photos | wc -l) = 40", has(500)))?;
+
+        inside(lab, 0, &format!("rm shop.db*; {}", add(35)))?;
+        lab.until_status_says("a has a database shop that is damaged, replaced or much smaller")?;
+        until_served_by(lab, 1)?;
+        inside(lab, 1, &add(100))?;
+        until(
+            lab,
+            0,
+            "test $(sqlite3 'file:.stead-shop.db.snapshot?immutable=1' 'select count(*) from notes') = 600",
+        )?;
+        inside(lab, 0, &has(35))?;
+        lab.stead("files reject shop")?;
+        until(lab, 0, &format!("{}; test -s shop.db.rejected", has(600)))?;
+
+        let before = inside(lab, 1, "date -u +%FT%T.%3NZ")?;
+        inside(
+            lab,
+            1,
+            "cp .stead-shop.db.snapshot ../new; sqlite3 ../new 'delete from notes where rowid > 500'; mv ../new shop.db",
+        )?;
+        until_served_by(lab, 0)?;
+        lab.until("the change is accepted", |lab| lab.stead("files accept shop --yes").map(Some))?;
+        until(lab, 0, &format!("{}; test $({}) = ok", has(500), sql("pragma integrity_check")))?;
+        lab.stead(&format!("files restore shop --at {before} --yes"))?;
+        (0..2).try_for_each(|server| until(lab, server, &has(600)))?;
+
+        inside(lab, 0, "rm photos/*")?;
+        lab.until_status_says("a has lost many files of photos at once")?;
+        until_served_by(lab, 1)?;
+        inside(lab, 1, "test $(ls photos | wc -l) = 40")?;
+        lab.stead("files reject photos")?;
+        until(lab, 0, "test $(ls photos | wc -l) = 40")
+    });
+}
+
+fn until_served_by(lab: &mut DatabaseLab, server: usize) -> anyhow::Result<()> {
+    lab.until("the site has moved", |lab| Ok(lab.mesh.holder().filter(|holder| *holder == server).map(drop)))
 }
 
 /// Drains all other servers. A mere move could be undone by a late lease, and writes here would then be stray.

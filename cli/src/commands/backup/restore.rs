@@ -3,6 +3,7 @@
 //! **Invariant.** It changes no database and overwrites no file. A file appears only once it is complete.
 
 use crate::agreement::Agreement;
+use crate::arg_values::moment;
 use crate::commands::shared::lookup::backup_named;
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
@@ -205,17 +206,6 @@ async fn copy(reader: &mut Program, label: &str, to: &mut impl Write) -> io::Res
 
 fn count(bytes: &Cell<u64>, chunk: &[u8]) {
     bytes.set(bytes.get() + u64::try_from(chunk.len()).unwrap_or_default());
-}
-
-/// In Unix milliseconds.
-fn moment(text: &str) -> Result<u64, String> {
-    let text = text.trim().to_uppercase();
-    let text = text.trim_end_matches("UTC").trim_end().replace(" +", "+").replace(" -", "-");
-    let at = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}Z").parse());
-    let unix_ms = at.ok().and_then(|at| at.as_millisecond().try_into().ok());
-    unix_ms.ok_or_else(|| {
-        "write a date and a time, such as '2027-03-01 14:05' or '2027-03-01 15:05:30+01:00'".into()
-    })
 }
 
 impl Drop for Partial {

@@ -90,6 +90,12 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
         ));
     }
     reasons.extend(spec.services.iter().filter_map(|service| service_reason(report, service)));
+    let held = report.files.iter().filter(|(_, seen)| seen.is_held);
+    reasons.extend(
+        held.map(|(name, _)| {
+            format!("holds a change of {name} that looks like a mistake: see `stead status`")
+        }),
+    );
     for faults in &report.unwell {
         match faults {
             NodeFault::UplinkMissing | NodeFault::AddressTaken | NodeFault::Stalled => {

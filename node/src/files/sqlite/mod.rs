@@ -4,6 +4,7 @@
 
 mod copy;
 mod database;
+mod history;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -13,10 +14,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use stead_proto::files::FilesSeen;
-use stead_proto::files::sqlite::{Facts, Live, Origin, Silence, Step, Version};
+use stead_proto::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::files::sqlite::{Brake as Braking, Facts, Live, Origin, Silence, Step, Version};
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
+use super::brake::{self, Brake};
 use super::job::{Job, PATIENCE, silence_text};
 use super::messages::{Answer, Question};
 use crate::clock;
@@ -28,6 +31,8 @@ use snapshot::Snapshot;
 const PAUSE_PER_WORK: u32 = 4;
 /// Agents that have started are connected by then.
 const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
+/// A new holder whose snapshot was the latest this recently lacks only the old one's last changes.
+const CURRENT_FOR: Duration = Duration::from_secs(60);
 /// A fetch may take this long, and a second for each block.
 const FETCH_GRACE: Duration = Duration::from_secs(30);
 
@@ -62,6 +67,9 @@ struct Copying<'a> {
     since: Instant,
     peers: BTreeMap<NodeId, Peer>,
     origin: Origin,
+    /// When every peer last answered, and none had a later snapshot.
+    current_at: Option<Instant>,
+    brake: Brake,
 }
 
 impl Offer {
@@ -101,6 +109,8 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
         since: Instant::now(),
         peers: BTreeMap::new(),
         origin: Origin::Visitors,
+        current_at: None,
+        brake: Brake::load(home),
     };
     let (mut copy, mut problem, (name, path)) = (None::<LocalCopy>, None, (&job.name, &job.spec.path));
     while job.is_wanted() {
@@ -117,6 +127,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
         });
         let seen = round.unwrap_or_else(|why| FilesSeen {
             problem: Some(format!("cannot copy {name}: {why}")),
+            is_held: copying.brake.now.is_held,
             ..FilesSeen::default()
         });
         job.report(seen, &mut problem);
@@ -130,10 +141,12 @@ impl Copying<'_> {
         let looked_at = Instant::now();
         copy.look(self.runtime)?;
         let holder = state.files_holder(name);
-        let is_holder = holder == Some(*me);
+        let is_holder = holder.is_some_and(|(holder, _)| holder == *me);
         if is_holder {
             self.origin = Origin::Visitors;
         }
+        let request = self.brake.request(self.job);
+        let brake = self.judge(copy, request, is_holder)?;
         let answers = self.ask_peers();
         let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
         let silent = Vec::from_iter(
@@ -150,7 +163,10 @@ impl Copying<'_> {
             holder,
             own: copy.version(),
             live: copy.live,
+            changed_ms: copy.changed_for().as_millis().try_into().unwrap_or(u64::MAX),
+            brake,
             origin: self.origin,
+            was_current: self.current_at.is_some_and(|at| at.elapsed() < CURRENT_FOR),
             peers: &answers
                 .iter()
                 .filter_map(|(node, (version, _))| Some((*node, version.clone()?)))
@@ -161,16 +177,23 @@ impl Copying<'_> {
                 _ => Silence::Lasting,
             },
         };
-        let step = facts.decide();
+        let (step, all_answer) = (facts.decide(), silent.is_empty());
+        let fetch = |copy: &LocalCopy, peer: NodeId| {
+            self.fetch(copy, peer)
+                .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(peer))))
+        };
         match &step {
             Step::Wait | Step::Stray => {}
             Step::Publish(version) => copy.publish(version.clone())?,
-            Step::Take(peer) => {
-                let fetched = self
-                    .fetch(copy, *peer)
-                    .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(*peer))))?;
-                copy.take(self.runtime, fetched, self.origin)?;
-            }
+            Step::Take(peer) => copy.take(self.runtime, fetch(copy, *peer)?, self.origin)?,
+            Step::Follow(peer) => copy.follow(fetch(copy, *peer)?)?,
+        }
+        if copy.live == Live::Same {
+            (self.brake.now.is_held, self.brake.now.file) = (false, copy.database.identity());
+        }
+        self.brake.store()?;
+        if all_answer && answers.values().all(|(version, _)| copy.version() >= version.as_ref()) {
+            self.current_at = Some(Instant::now());
         }
         if !is_holder && copy.live == Live::Same {
             self.origin = Origin::Stray;
@@ -184,6 +207,44 @@ impl Copying<'_> {
             }
         }
         Ok(self.seen(copy, &step))
+    }
+
+    /// Carries out a request, and decides whether the changes are held.
+    fn judge(
+        &mut self,
+        copy: &mut LocalCopy,
+        request: Option<FilesRequest>,
+        is_holder: bool,
+    ) -> io::Result<Braking> {
+        if let Some(request) = request {
+            // Whatever the request replaces can be restored.
+            copy.keep_own();
+            let answer = match request.order {
+                FilesOrder::Reject if self.brake.now.is_held => {
+                    copy.reject(self.runtime).map(|()| FilesAnswer::Done)?
+                }
+                FilesOrder::Restore(unix_ms) if is_holder && !self.brake.now.is_held => {
+                    copy.restore(self.runtime, unix_ms)?
+                }
+                FilesOrder::Accept(_) | FilesOrder::Reject | FilesOrder::Restore(_) => FilesAnswer::Done,
+            };
+            self.brake.answer(request, answer);
+            if matches!(answer, FilesAnswer::RestoredDatabase(_)) && copy.live == Live::Changed {
+                return Ok(Braking::Released);
+            }
+            if request.order == FilesOrder::Reject {
+                (self.brake.now.is_held, self.brake.now.file) = (false, None);
+            }
+        }
+        let was_held = self.brake.now.is_held && copy.live == Live::Changed;
+        let is_replaced = self.brake.now.file.is_some_and(|file| Some(file) != copy.database.identity());
+        let file = if is_replaced { FileIdentity::Replaced } else { FileIdentity::Same };
+        let is_suspect = was_held || copy.is_suspect(self.runtime, file)?;
+        if !brake::is_on(self.job) {
+            return Ok(if was_held { Braking::Released } else { Braking::Off });
+        }
+        self.brake.now.is_held = is_suspect;
+        Ok(if is_suspect { Braking::Holds } else { Braking::Off })
     }
 
     /// The version of each peer that answers, and the age of its last look.
@@ -226,7 +287,12 @@ impl Copying<'_> {
         let is_old =
             |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > PATIENCE + 4 * self.job.half();
         let silent = self.peers.iter().find(|(_, peer)| is_old(peer.heard_at));
-        let problem = if let Some(lost) = copy.lost() {
+        let problem = if self.brake.now.is_held {
+            Some(brake::held_text(
+                self.job,
+                &format!("a database {name} that is damaged, replaced or much smaller"),
+            ))
+        } else if let Some(lost) = copy.lost() {
             Some(format!(
                 "had changes of {name} that the other servers lack. They are in {lost:?} beside it. Compare the two, then delete that"
             ))
@@ -249,6 +315,8 @@ impl Copying<'_> {
             bytes: copy.own.as_ref().map_or(0, |(_, own)| own.bytes),
             behind_ms: self.peers.iter().filter_map(behind).collect(),
             problem,
+            is_held: self.brake.now.is_held,
+            answer: self.brake.now.answer,
             ..FilesSeen::default()
         }
     }

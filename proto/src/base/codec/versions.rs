@@ -252,6 +252,11 @@ pub const ADDED: &[Added] = &[
     Added { version: 8, to: "UpkeepSeen", name: "full_ms" },
     Added { version: 8, to: "Cause", name: "DiskFull" },
     Added { version: 9, to: "RoutingSeen", name: "is_fallback" },
+    Added { version: 9, to: "Act", name: "Files" },
+    Added { version: 9, to: "State", name: "files" },
+    Added { version: 9, to: "Reason", name: "NoSuchFiles" },
+    Added { version: 9, to: "FilesSeen", name: "is_held" },
+    Added { version: 9, to: "FilesSeen", name: "answer" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -211,7 +211,7 @@ impl Mesh {
             && self.passed_conflict_probe(name, spec);
         if !may || !gate_fits || !able {
             Readiness::Never
-        } else if self.is_ready(spec) && !self.is_unable_to_route(name) && !self.is_full() {
+        } else if self.is_ready(spec) && !self.is_unable_to_route(name) && !self.has_bad_data() {
             Readiness::Ready
         } else {
             Readiness::Reluctant
@@ -241,6 +241,11 @@ impl Mesh {
         let asks = self.uplink == Uplink::ProbeFirst && spec.driver == Driver::Vip;
         let holds = self.leases.get(name).is_some_and(|lease| lease.holding().is_some());
         !asks || holds || self.probes.found_free(name, spec.address)
+    }
+
+    /// Whether visitors could not write here, or would miss data.
+    fn has_bad_data(&self) -> bool {
+        self.is_full() || self.holds_mistake()
     }
 
     /// Whether the DNS service or the provider of an endpoint fails for this node.
@@ -283,22 +288,24 @@ impl Mesh {
         let ready =
             |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
         let is_routed = matches!(spec.driver, Driver::Dns(_) | Driver::FloatingIp(_));
-        let has_room = |node: &NodeId| ready(node) && !self.reports_full(now, *node);
-        let fit = |node: &NodeId| has_room(node) && (!is_routed || self.reports_routable(now, *node, name));
+        let has_data = |node: &NodeId| {
+            ready(node) && !self.reports_full(now, *node) && self.reports_good_files(now, *node)
+        };
+        let fit = |node: &NodeId| has_data(node) && (!is_routed || self.reports_routable(now, *node, name));
         let must_go = match self.readiness(name) {
             Readiness::Ready => false,
             Readiness::Reluctant => self.has_failed(spec),
             Readiness::Never => true,
         };
         if !must_go {
-            // The service is healthy here, but visitors do not arrive or cannot write: a node without either problem takes over.
+            // The service is healthy here, but visitors do not arrive, or get bad data: a node without these problems takes over.
             // A check from before this node was the holder may end late, and says nothing about the route.
             let has_tried = self.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
-            let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.is_full();
+            let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.has_bad_data();
             let better = if is_impaired { others().find(fit) } else { None };
             // If this server forwards, the next holder gets visitors even without a working token.
-            let needs_no_token = self.is_full() && spec.forward.is_some();
-            return if needs_no_token { better.or_else(|| others().find(has_room)) } else { better };
+            let needs_no_token = self.has_bad_data() && spec.forward.is_some();
+            return if needs_no_token { better.or_else(|| others().find(has_data)) } else { better };
         }
         let leaving = self.readiness(name) == Readiness::Never;
         others()
