@@ -70,10 +70,8 @@ fn one(arguments: &Arguments) -> anyhow::Result<()> {
         step_log: step_log(arguments)?,
     };
     if arguments.tell_from.is_some() || arguments.tell_until.is_some() {
-        let silence = tracing_subscriber::filter::LevelFilter::OFF.into();
-        let filter =
-            tracing_subscriber::EnvFilter::builder().with_default_directive(silence).from_env_lossy();
-        tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).init();
+        // Each hash map changes the keys of the next one on its thread, and so the run.
+        std::thread::scope(|scope| drop(scope.spawn(print_logs)));
     }
     sys::seed(seed);
     stead_proto::sign::mock::switch_on();
@@ -89,6 +87,12 @@ fn one(arguments: &Arguments) -> anyhow::Result<()> {
         None => Ok(()),
         Some(violation) => bail!("seed {seed}: {violation}"),
     }
+}
+
+fn print_logs() {
+    let silence = tracing_subscriber::filter::LevelFilter::OFF.into();
+    let filter = tracing_subscriber::EnvFilter::builder().with_default_directive(silence).from_env_lossy();
+    tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).init();
 }
 
 fn step_log(arguments: &Arguments) -> anyhow::Result<StepLog> {
