@@ -24,6 +24,12 @@ pub(super) async fn attack_raft(mut member: Member, wire: Wire, views: AgentView
         tokio::time::sleep(Duration::from_millis(rng.between(1, pause_ms))).await;
         let me = NodeId(member.id);
         let Some(log) = views.log(me).filter(|log| log.voted_for != me) else { continue };
+        // A leader that has stepped down is still the elected one for a peer that has not noticed.
+        let follows =
+            |peer| views.log(peer).is_some_and(|its| (its.term, its.leader) == (log.term, Some(me)));
+        if views.others(me).into_iter().any(follows) {
+            continue;
+        }
         member.log = log;
         let mut attacks = member.attacks();
         let (_, frames) = attacks.swap_remove(rng.place(attacks.len()));

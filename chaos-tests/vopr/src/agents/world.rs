@@ -111,7 +111,7 @@ impl World {
         // A copy that announces itself outdates the first machine's disk, even if it never joins.
         let all_there = self.replacements.lost().is_none() && self.hostile.is_none() && self.second.is_none();
         let settled = self.views.all_vote(&all) && self.views.joint(&all).is_empty();
-        all_there && settled && !all.iter().any(|id| self.is_untrue(*id))
+        all_there && settled && !all.iter().any(|id| self.is_untrue(*id) || self.checker.doubts(*id))
     }
 
     /// Whether the disk of a server is damaged, or older than its node.

@@ -45,6 +45,10 @@ struct Invariants {
     no_rollback: NoRollback,
     honest_stay: HonestStay,
     calm_incidents: CalmIncidents,
+    /// The machines whose agent has joined, and has not withdrawn since.
+    joined: BTreeSet<NodeId>,
+    /// Those whose copy has ended while they had not joined. Only their next rollback check tells whether it has outdated them.
+    doubted: BTreeSet<NodeId>,
     /// The first violation of each rule, in their order.
     violations: Vec<Violation>,
 }
@@ -114,12 +118,24 @@ impl Checker {
 
     /// An agent has found a vote of `term` in its store, and is about to connect.
     pub fn started(&self, node: NodeId, term: u64) {
-        self.lock().no_rollback.started(node, term);
+        let mut invariants = self.lock();
+        invariants.joined.remove(&node);
+        invariants.no_rollback.started(node, term);
     }
 
     /// The second machine of `node` is gone, and the first may know less.
     pub fn copy_ended(&self, node: NodeId) {
-        self.lock().no_rollback.forget(node);
+        let mut invariants = self.lock();
+        invariants.no_rollback.forget(node);
+        if !invariants.joined.contains(&node) {
+            invariants.doubted.insert(node);
+        }
+    }
+
+    /// Whether a copy may have outdated the disk of `node` without anybody knowing yet.
+    #[must_use]
+    pub fn doubts(&self, node: NodeId) -> bool {
+        self.lock().doubted.contains(&node)
     }
 
     /// Whether some node serves the endpoint now.
@@ -224,7 +240,13 @@ impl Witness for Checker {
         if let Task::StoreMemories(memories) = task {
             self.lock().no_rollback.remembers(node, memories);
         } else if matches!(task, Task::Join) {
-            self.check("no_rollback", |invariants| invariants.no_rollback.joins(node));
+            self.check("no_rollback", |invariants| {
+                invariants.joined.insert(node);
+                invariants.doubted.remove(&node);
+                invariants.no_rollback.joins(node)
+            });
+        } else if matches!(task, Task::Withdraw) {
+            self.lock().joined.remove(&node);
         }
     }
 
