@@ -150,9 +150,9 @@ impl Repository {
         self.run(&["prune"]).await.map(drop)
     }
 
-    /// Frees what interrupted dumps have left. It needs hardly any room, so it works on a full disk.
-    pub(super) async fn tidy(&self, partial: &[String]) -> Result<(), Error> {
-        self.forget(partial).await?;
+    /// Removes these snapshots, and frees what interrupted dumps have left. It needs hardly any room, so it works on a full disk.
+    pub(super) async fn tidy(&self, ids: &[String]) -> Result<(), Error> {
+        self.forget(ids).await?;
         self.run(&["prune", "--max-repack-size=0"]).await.map(drop)
     }
 

@@ -36,7 +36,8 @@ autovacuum = off
 jit = off";
 
 /// Restores its input as docs/backups.md tells an operator to. The first trap is
-/// for an agent that has died. Every dump tries to create the role that exists already.
+/// for an agent that has died. Every dump tries to create the role that exists already. From PostgreSQL 16 on, it also names
+/// who has granted each role, which fails for a first superuser of another name.
 const RESTORE_POSTGRES: &str = r#"
 trap 'kill -KILL 0' EXIT
 export PGDATA="$PWD/data" PGHOST="$PWD" PGUSER=postgres
@@ -48,7 +49,7 @@ END
 trap 'pg_ctl stop --silent --mode=immediate || true; kill -KILL 0' EXIT
 pg_ctl start --silent --timeout=600 --log=log < /dev/null || { tail -n 3 log >&2; exit; }
 psql -Xq --dbname=postgres > /dev/null 2> errors || { tail -n 3 errors >&2; exit; }
-if grep -v 'role "postgres" already exists' errors | grep -m 1 ERROR: >&2; then exit; fi"#;
+if grep -v -e 'role "postgres" already exists' -e 'permission denied to grant privileges as role' errors | grep -m 1 ERROR: >&2; then exit; fi"#;
 
 /// Prints the answer to `$QUERY`.
 pub(super) const ASK_POSTGRES: &str = r#"

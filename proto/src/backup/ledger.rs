@@ -1,12 +1,13 @@
 //! What a server remembers of its runs, and what follows from it. Times are the server's own, in Unix milliseconds.
 
 use super::{BackupRequest, BackupSeen, Snapshot};
+use crate::codec::versions::is_default;
 use crate::id::Name;
 use crate::limits::BACKUP_GRACE_MS;
 use crate::limits::DAY_MS;
 use crate::site::backup::BackupSpec;
 use crate::text::bounded_text;
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: u64 = 60_000;
@@ -35,6 +36,9 @@ pub struct Ledger {
     pub check_failure: Option<String>,
     /// Snapshots in the repository that stead did not make.
     pub foreign: u32,
+    /// The locations to which the last run has copied its snapshot, or has tried to.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub locations: Vec<String>,
 }
 
 /// A dump, and its copies.
@@ -63,11 +67,17 @@ impl Ledger {
         is_due.then_some(Run { checks })
     }
 
-    /// Makes a run due if the last one failed. New settings may have mended the cause.
-    pub fn retry(&mut self) {
-        if self.dump_failure.is_some() || self.copy_failure.is_some() || self.check_failure.is_some() {
+    /// Makes a run due if a location is new, or if the last run failed: new settings may have mended the cause.
+    pub fn retry(&mut self, spec: &BackupSpec) {
+        let has_failed =
+            self.dump_failure.is_some() || self.copy_failure.is_some() || self.check_failure.is_some();
+        if has_failed || self.new_location(spec).is_some() {
             self.run_unix_ms = 0;
         }
+    }
+
+    fn new_location<'s>(&self, spec: &'s BackupSpec) -> Option<&'s String> {
+        spec.locations.iter().find(|location| !self.locations.contains(location))
     }
 
     pub fn dumped(&mut self, result: Result<(), String>) {
@@ -107,13 +117,16 @@ impl Ledger {
             }),
         ];
         let lasting = lasting.into_iter().flatten().next();
+        let uncopied = last
+            .and(self.new_location(spec))
+            .map(|location| format!("has not yet copied backup {name} to {location}"));
         BackupSeen {
             newest: last.cloned(),
             snapshots: u32::try_from(snapshots.len()).unwrap_or(u32::MAX),
             proven_unix_ms: self.proven_unix_ms,
             answered: self.answered,
             is_lasting: lasting.is_some() || self.failures > FAILURES_TOLERATED,
-            problem: failed.or(lasting).as_deref().map(bounded_text),
+            problem: failed.or(lasting).or(uncopied).as_deref().map(bounded_text),
             ..BackupSeen::default()
         }
     }
@@ -144,7 +157,6 @@ pub fn time_allowed_ms(bytes: u64) -> u64 {
 pub(super) mod tests {
     use super::*;
     use crate::site::backup::{Keep, Proof};
-    use alloc::vec::Vec;
 
     const HOUR_MS: u64 = 60 * MINUTE_MS;
     const MIDNIGHT: u64 = 20_000 * DAY_MS;
@@ -216,6 +228,17 @@ pub(super) mod tests {
         assert!(shrunk(&[(0, 100), (1, 40), (24, 40)]) && shrunk(&[(0, 100), (168, 40)]));
         assert!(shrunk(&[(0, 100), (1, 70), (2, 49)]), "in steps");
         assert!(!shrunk(&[(0, 100), (1, 40), (25, 40)]) && !shrunk(&[(0, 100), (1, 50)]) && !shrunk(&[]));
+    }
+
+    #[test]
+    fn a_new_location_is_a_problem_and_begins_a_run() {
+        let spec = BackupSpec { locations: Vec::from(["/mnt".into()]), ..spec(1) };
+        let mut ledger = Ledger { run_unix_ms: MIDNIGHT, checked_unix_ms: MIDNIGHT, ..Ledger::default() };
+        let problem = |ledger: &Ledger| ledger.seen((&spec.of, &spec), &[snapshot(0, 9)], MIDNIGHT).problem;
+        ledger.retry(&spec);
+        assert!(ledger.due(&spec, NOBODY_ASKS, MIDNIGHT).is_some() && problem(&ledger).is_some());
+        ledger.locations.clone_from(&spec.locations);
+        assert_eq!(problem(&ledger), None);
     }
 
     fn seen(ledger: &Ledger, snapshots: &[Snapshot], now_unix_ms: u64) -> BackupSeen {

@@ -8,9 +8,11 @@
 
 mod archive;
 mod ledger;
+mod thinning;
 
 pub use archive::{Archive, Fetch, Piece};
 pub use ledger::{Ledger, Run, has_shrunk, newest, time_allowed_ms};
+pub use thinning::{Obstacle, expendable};
 
 use crate::codec::versions::is_default;
 use alloc::string::String;

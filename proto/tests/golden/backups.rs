@@ -70,7 +70,8 @@ pub(crate) fn add(samples: &mut Samples) {
     let at = stead_proto::database::Position { timeline: 3, lsn: 70_001 };
     samples.add_all("backup::Fetch", every!(Fetch: Dump; Base; Log(at);), LIMIT);
     samples.add("backup::Snapshot", snapshot(), LIMIT);
-    samples.add("backup::Ledger", ledger, LIMIT);
+    samples.add("backup::Ledger", ledger.clone(), LIMIT);
+    samples.add("backup::Ledger::locations", Ledger { locations: vec!["/mnt".into()], ..ledger }, LIMIT);
     samples.add(
         "site::Site::backups",
         Site { backups: [(name("b"), spec)].into(), ..Site::default() },

@@ -1,6 +1,6 @@
 //! One backup on this server: its runs, and the reports about them.
 //!
-//! **Invariant.** Old snapshots are removed only right after the newest has passed all checks. No step fills the disk,
+//! **Invariant.** Old snapshots expire right after the newest has passed all checks. Otherwise they are only thinned. No step fills the disk,
 //! which a database may share, and none runs for ever.
 
 mod archive;
@@ -8,7 +8,8 @@ mod archive;
 use std::time::{Duration, Instant};
 
 use stead_proto::backup::{
-    Archive, BackupSeen, BackupStep, Fetch, Ledger, Run, Snapshot, has_shrunk, newest, time_allowed_ms,
+    Archive, BackupSeen, BackupStep, Fetch, Ledger, Obstacle, Run, Snapshot, expendable, has_shrunk, newest,
+    time_allowed_ms,
 };
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Event;
@@ -69,7 +70,7 @@ impl Job {
         if self.watched(BackupStep::Idle, self.list(&mut ledger)).await.is_err() {
             ledger.run_unix_ms = 0;
         }
-        ledger.retry();
+        ledger.retry(&self.spec);
         self.book.send_modify(|book| book.ledger = ledger.clone());
         tokio::join!(self.report(), self.work(ledger));
     }
@@ -132,7 +133,7 @@ impl Job {
         let Ok(snapshot) = dumped else { return };
         let (Snapshot { id, bytes, from, .. }, took_ms) = (&snapshot, begun.elapsed().as_millis());
         tracing::info!(event = %log_events::BACKUP_MADE, %backup, %id, bytes, %from, took_ms, "made a backup");
-        ledger.copy_failure = None;
+        (ledger.copy_failure, ledger.locations) = (None, self.spec.locations.clone());
         let below = format!("{backup}/{}", self.own_name());
         let mut ids = self.recent_pieces();
         ids.push(snapshot.id.clone());
@@ -163,8 +164,10 @@ impl Job {
                 let made = made.filter(|made| made.unix_ms >= ledger.run_unix_ms);
                 return made.ok_or_else(|| Error::Refused("the new snapshot is missing".into()));
             };
-            if self.book.borrow().step_bytes > 0 {
-                // The cause of the failure matters more than whether this works.
+            // The cause of the failure matters more than whether these work.
+            if matches!(error, Error::DiskFull(_)) {
+                let _ = self.watched(BackupStep::Pruning, self.thin(Obstacle::DiskFull, ledger)).await;
+            } else if self.book.borrow().step_bytes > 0 {
                 let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
             }
             first_error.get_or_insert(error);
@@ -205,29 +208,59 @@ impl Job {
         self.repository.tidy(&self.list(ledger).await?).await
     }
 
+    /// Removes what the obstacle allows, with little room.
+    async fn thin(&self, obstacle: Obstacle, ledger: &mut Ledger) -> Result<(), Error> {
+        self.repository.prepare().await?;
+        let mut ids = self.expired(ledger).await?;
+        let (keep, proven, now) = (self.spec.keep, ledger.proven_unix_ms, clock::unix_ms());
+        ids.extend(
+            expendable(&self.book.borrow().snapshots, keep, proven, obstacle, now)
+                .iter()
+                .map(|it| it.id.clone()),
+        );
+        if !ids.is_empty() || obstacle == Obstacle::DiskFull {
+            self.repository.tidy(&ids).await?;
+        }
+        self.list(ledger).await.map(drop)
+    }
+
+    /// The IDs of the partial snapshots, and of the bases and logs that are no longer wanted.
+    async fn expired(&self, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
+        let mut ids = self.list(ledger).await?;
+        ids.extend(self.book.borrow().archive.expired(&self.spec, clock::unix_ms()).map(|it| it.id.clone()));
+        Ok(ids)
+    }
+
     async fn check(&self, snapshot: &Snapshot, ledger: &mut Ledger) -> Result<(), Error> {
-        let (backup, begun) = (&self.name, Instant::now());
         self.watched(BackupStep::Checking, self.repository.check()).await?;
         if self.spec.proof.on.iter().any(|name| name.as_str() == self.own_name()) {
-            let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
-            restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
-            self.prove_archive().await?;
+            if let Err(error) = self.prove(snapshot).await {
+                // The cause of the failure matters more than whether this works.
+                let _ = self.watched(BackupStep::Pruning, self.thin(Obstacle::ProofFails, ledger)).await;
+                return Err(error);
+            }
             ledger.proven_unix_ms = Some(snapshot.unix_ms);
-            let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
-            tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
         }
-        if !has_shrunk(&self.book.borrow().snapshots, clock::unix_ms()) {
+        if has_shrunk(&self.book.borrow().snapshots, clock::unix_ms()) {
+            self.watched(BackupStep::Pruning, self.thin(Obstacle::Shrunk, ledger)).await?;
+        } else {
             self.watched(BackupStep::Pruning, async {
-                let mut ids = self.list(ledger).await?;
-                ids.extend(
-                    self.book.borrow().archive.expired(&self.spec, clock::unix_ms()).map(|it| it.id.clone()),
-                );
-                self.repository.expire(&ids).await?;
+                self.repository.expire(&self.expired(ledger).await?).await?;
                 self.list(ledger).await
             })
             .await?;
         }
         ledger.checked_unix_ms = ledger.run_unix_ms;
+        Ok(())
+    }
+
+    async fn prove(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let (backup, begun) = (&self.name, Instant::now());
+        let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
+        restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
+        self.prove_archive().await?;
+        let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
+        tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
         Ok(())
     }
 

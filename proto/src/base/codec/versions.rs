@@ -257,6 +257,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 9, to: "Reason", name: "NoSuchFiles" },
     Added { version: 9, to: "FilesSeen", name: "is_held" },
     Added { version: 9, to: "FilesSeen", name: "answer" },
+    Added { version: 9, to: "Ledger", name: "locations" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
