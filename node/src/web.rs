@@ -67,7 +67,7 @@ pub fn reason(error: &ureq::Error) -> String {
         ureq::Error::Timeout(what) => format!("no answer in time ({what})"),
         ureq::Error::HostNotFound => "cannot resolve the server's name".into(),
         ureq::Error::ConnectionFailed => "no connection".into(),
-        ureq::Error::Rustls(error) => format!("TLS: {error}"),
+        ureq::Error::Rustls(error) => tls_reason(error),
         ureq::Error::BadUri(_) => "invalid URL".into(),
         ureq::Error::Protocol(_) | ureq::Error::Http(_) => "the server does not speak HTTP".into(),
         _ => "the request could not be sent".into(),
@@ -77,10 +77,20 @@ pub fn reason(error: &ureq::Error) -> String {
 /// Describes a connection error. rustls errors arrive wrapped in I/O errors.
 fn broken(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidMessage(_)) => "the server does not speak TLS there".into(),
-        Some(error) => format!("TLS: {error}"),
+        Some(error) => tls_reason(error),
         // Omits the OS error number.
         None if error.get_ref().is_none() => error.kind().to_string(),
         None => error.to_string(),
+    }
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "the library adds variants, and describes the rest well")]
+fn tls_reason(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::InvalidMessage(_) => "the server does not speak TLS there".into(),
+        rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer) => {
+            "TLS: its certificate is self-signed, from a private CA, or sent without its chain".into()
+        }
+        other => format!("TLS: {other}"),
     }
 }

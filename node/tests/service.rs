@@ -553,7 +553,7 @@ async fn a_missing_program_is_named() {
     let (services, mut events) = run(vec![service]).await;
     let event = until(&mut events, "gone", "down").await;
     assert!(
-        event.verdict.to_string().contains("cannot start /no/such/check: No such file"),
+        event.verdict.to_string().contains("cannot start /no/such/check: there is no such file"),
         "{}",
         event.verdict
     );

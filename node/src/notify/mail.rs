@@ -1,5 +1,7 @@
 //! Sends a notification by SMTP.
 
+use std::net::IpAddr;
+
 use lettre::address::Envelope;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::{Mailbox, MessageBuilder};
@@ -42,6 +44,34 @@ pub(super) fn submit(settings: &SmtpSettings<'_>, message: &Message) -> Result<(
     }
     let transport = transport.hello_name(ClientId::Domain(own_name(settings.from))).build();
     send_to_each(message.envelope(), |envelope| transport.send_raw(envelope, &message.formatted()).map(drop))
+        .map_err(|why| explain(&why, host, settings.security))
+}
+
+/// Puts the cause and the remedy in the place of a library's words. The mail server's own replies stay as they are.
+fn explain(why: &str, host: &str, security: Security) -> String {
+    let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let is_reply = why.starts_with("transient error") || why.starts_with("permanent error");
+    let has = |words| !is_reply && why.contains(words);
+    let plain = "For a server on the same machine, set security = \"none\"";
+    if has("invalid peer certificate") {
+        let remedy = if is_local { plain } else { "Write the name that is in its certificate into `server`" };
+        format!("the certificate of {host} is self-signed, expired, or for another name. {remedy}")
+    } else if has("STARTTLS is not supported") {
+        format!(
+            "{host} does not offer STARTTLS. {}",
+            if is_local { plain } else { "Try port 465 with security = \"tls\"" }
+        )
+    } else if has("corrupt message") && security == Security::Tls {
+        format!("{host} does not begin with TLS on that port. Set security = \"starttls\", or use port 465")
+    } else if has("Connection refused") {
+        format!("{host} refuses connections to that port. Check `server`, and that the mail server runs")
+    } else if has("failed to lookup address") {
+        format!("the name {host} cannot be resolved. Check `server`")
+    } else if has("timed out") || has("temporarily unavailable") {
+        format!("{host} does not answer in time. Many providers block the ports 25 and 465: try 587")
+    } else {
+        why.into()
+    }
 }
 
 /// Sends to each recipient separately, since one rejected mailbox would fail a shared transaction. A
@@ -122,6 +152,18 @@ pub(super) fn one_line(text: &str) -> String {
 mod tests {
     use super::*;
     use stead_proto::notify::{Channel, Style};
+
+    #[test]
+    fn a_failure_of_the_library_gets_a_remedy_and_a_reply_stays() {
+        let of = |why, host| explain(why, host, Security::StartTls);
+        let refused = "network error: invalid peer certificate: UnknownIssuer";
+        assert!(
+            of(refused, "localhost").ends_with("security = \"none\"")
+                && !of(refused, "example.org").contains("none")
+        );
+        let reply = "transient error (451): the lookup timed out";
+        assert_eq!(of(reply, "localhost"), reply);
+    }
 
     #[test]
     fn a_message_has_the_right_headers_and_no_injected_ones() {

@@ -4,6 +4,7 @@
 
 use super::output::Tail;
 use super::process::Group;
+use super::start_failure;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -21,11 +22,10 @@ const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
 pub(crate) async fn run(command: &[String]) -> io::Result<Probed> {
     let (mut group, mut output) = match Group::check(command) {
         Ok(started) => started,
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {
+        Err(error) => {
             let program = command.first().map_or("", String::as_str);
-            return Ok(Probed::Bad(format!("cannot start {program}: {error}")));
+            return start_failure::explain(program, &error).map(Probed::Bad).ok_or(error);
         }
-        Err(error) => return Err(error),
     };
     let mut tail = Tail::default();
     let reading = async {

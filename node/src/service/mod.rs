@@ -20,6 +20,7 @@ mod probe;
 mod process;
 mod restart;
 mod runner;
+pub(crate) mod start_failure;
 mod systemd;
 pub(crate) mod tls;
 mod trial;

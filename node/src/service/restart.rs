@@ -107,6 +107,9 @@ impl RestartTask {
                 self.group = Some((group, Instant::now()));
             }
             Err(error) => {
+                let program = command.first().map_or("", AsRef::as_ref);
+                let error =
+                    super::start_failure::explain(program, &error).unwrap_or_else(|| error.to_string());
                 tracing::warn!(service = %self.service, ?command, %error, "cannot start the restart command");
             }
         }

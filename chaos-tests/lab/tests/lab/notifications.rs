@@ -154,11 +154,11 @@ fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
         ("hook", "the server answered 503"),
         ("closed", "connection refused"),
         ("no-tls", "the server does not speak TLS there"),
-        ("no-starttls", "STARTTLS is not supported on this server"),
+        ("no-starttls", "does not offer STARTTLS. Try port 465"),
     ] {
         let one = of(&tried, name);
         assert_eq!(one["state"], "failing", "{tried:#}");
-        assert!(one["failing"].as_str().unwrap().starts_with(why), "{one:#}");
+        assert!(one["failing"].as_str().unwrap().contains(why), "{one:#}");
     }
     assert!(recipients.mailed().len() == 1 && trials(&recipients.hooked()) >= 1);
     recipients.answer("ok");

@@ -19,6 +19,7 @@ use stead_proto::mesh::Serving;
 use stead_proto::time::Span;
 
 use crate::clock;
+use crate::service::start_failure;
 
 /// The command's timeout.
 const WITHIN: Span = Span::from_ms(10_000);
@@ -39,7 +40,7 @@ pub(crate) fn run(
         .args([verb, endpoint.as_str(), &serving.spec.address.to_string(), &serving.epoch.to_string()])
         .stdin(Stdio::null())
         .spawn()
-        .map_err(failed)?;
+        .map_err(|error| start_failure::explain(program, &error).unwrap_or_else(|| failed(error)))?;
     let end = clock::now().after(WITHIN);
     while clock::now() < end {
         match child.try_wait().map_err(failed)? {
