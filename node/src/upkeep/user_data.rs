@@ -2,20 +2,39 @@
 //!
 //! **Invariant.** Its only secret is the ticket, which works once. Any process on a machine can read its user data.
 
+use std::collections::BTreeSet;
+
 use stead_proto::site::rebuild::{Package, RebuildPolicy};
 use stead_proto::state::State;
 use zeroize::Zeroizing;
 
+/// A new machine may run apt by itself. `apt-get update` never waits for its lock.
+const BEGIN: &str = r#"#!/bin/sh
+set -eu
+export DEBIAN_FRONTEND=noninteractive
+export APT_CONFIG="$(mktemp)"
+echo 'DPkg::Lock::Timeout "600";' > "$APT_CONFIG"
+retry() {
+    tries=0
+    until "$@"; do
+        tries=$((tries + 1))
+        [ "$tries" -lt 30 ]
+        sleep 10
+    done
+}
+"#;
+
 /// The agent starts last, so that its baseline of system files includes everything before.
 pub(super) fn script(state: &State, policy: &RebuildPolicy, ticket: &str) -> Zeroizing<String> {
-    let mut script = String::from("#!/bin/sh\nset -eu\nexport DEBIAN_FRONTEND=noninteractive\n");
+    let mut script = String::from(BEGIN);
+    script += &open_ufw(state);
     if let Some(Package { url, sha256 }) = &policy.package {
         script += &format!(
             "deb=$(mktemp -d)/stead.deb\n\
              curl --fail --silent --show-error --location --retry 10 --output \"$deb\" {}\n\
              echo \"{sha256}  $deb\" | sha256sum --check\n\
-             apt-get -o DPkg::Lock::Timeout=600 update\n\
-             apt-get -o DPkg::Lock::Timeout=600 install --yes nftables \"$deb\"\n",
+             retry apt-get update\n\
+             apt-get install --yes nftables \"$deb\"\n",
             quoted(url)
         );
     }
@@ -29,14 +48,21 @@ pub(super) fn script(state: &State, policy: &RebuildPolicy, ticket: &str) -> Zer
         );
     }
     Zeroizing::new(format!(
-        "{script}tries=0\n\
-         until echo {ticket} | stead join -; do\n    \
-             tries=$((tries + 1))\n    \
-             [ \"$tries\" -lt 30 ]\n    \
-             sleep 10\n\
-         done\n\
+        "{script}join() {{ echo {ticket} | stead join -; }}\n\
+         retry join\n\
          systemctl enable --now stead\n"
     ))
+}
+
+/// Some providers' images start with ufw on. Peers use the mesh's port and the two after it.
+fn open_ufw(state: &State) -> String {
+    let mesh = state.members.values().flat_map(|member| &member.addresses).map(|at| at.port());
+    let udp = mesh.map(|port| format!("{port}:{}/udp", port.saturating_add(2)));
+    let sites = state.site.endpoints.values().flat_map(|spec| &spec.ports).map(u16::to_string);
+    let rules = Vec::from_iter(BTreeSet::from_iter(udp.chain(sites))).join(" ");
+    format!(
+        "if ufw status 2> /dev/null | grep -q '^Status: active'; then for rule in {rules}; do ufw allow $rule; done; fi\n"
+    )
 }
 
 fn quoted(text: &str) -> String {
