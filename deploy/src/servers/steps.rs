@@ -179,11 +179,24 @@ pub async fn existing_key(host: &Host) -> Result<Option<PublicKey>, RemoteError>
 /// Stops the agent and deletes everything that the deployment and the agent created. The binary and key go
 /// last, because they identify the node on a retry.
 pub async fn wipe(host: &Host) -> Result<(), RemoteError> {
-    let script = format!(
-        "set -eu; if [ -e {UNIT} ]; then systemctl disable --now stead 2> /dev/null; rm -f {UNIT}; systemctl daemon-reload; fi\n\
-         rm -f {PROGRAM_NEW} {PROGRAM_BEFORE} {UNIT_NEW} {UNIT_BEFORE}; set -- purge\n{CLEANUP_SCRIPT}\nrm -f {PROGRAM}"
-    );
+    let script = format!("{}\nrm -rf {CONFIG_DIR}; rm -f {PROGRAM}", purge_script());
     host.run("remove stead from the server", &script, &[], SHORT).await.map(drop)
+}
+
+/// The same, but keeps certificates, configuration files and passwords of backups. It also purges Debian's package.
+pub async fn uninstall(host: &Host) -> Result<(), RemoteError> {
+    let script = format!(
+        "if [ ! -e {UNIT} ] && dpkg --status stead > /dev/null 2>&1; then exec dpkg --purge stead; fi\n{}\nrm -f {PROGRAM}",
+        purge_script()
+    );
+    host.run("remove stead from the server", &script, &[], START).await.map(drop)
+}
+
+fn purge_script() -> String {
+    format!(
+        "set -eu; if [ -e {UNIT} ]; then systemctl disable --now stead 2> /dev/null; rm -f {UNIT}; systemctl daemon-reload; fi\n\
+         rm -f {PROGRAM_NEW} {PROGRAM_BEFORE} {UNIT_NEW} {UNIT_BEFORE}; set -- purge\n{CLEANUP_SCRIPT}"
+    )
 }
 
 /// Installs, enables and starts the unit.

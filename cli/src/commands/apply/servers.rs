@@ -12,11 +12,11 @@ use crate::commands::shared::servers::{Reached, destinations};
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
 use crate::output::note;
+use crate::view;
 use crate::words::list;
-use crate::{progress, view};
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
-use stead_deploy::servers::{Host, RemoteError, Ssh, Survey, steps};
+use stead_deploy::servers::Host;
 use stead_node::dns::Findings;
 use stead_proto::roster::Member;
 use stead_proto::site::Site;
@@ -49,7 +49,12 @@ impl Servers {
         }
         let mut unreached: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for member in state.members.values().filter(|member| !state.is_isolated(member.id)) {
-            match connect(session, args, member).await {
+            let connected = if args.no_ssh {
+                Err("--no-ssh was given".into())
+            } else {
+                destinations::connect(session, &args.ssh, member).await
+            };
+            match connected {
                 Ok(host) => servers.hosts.push((member.clone(), host)),
                 Err(why) => {
                     if member.role.serves() {
@@ -145,37 +150,4 @@ fn needs_more(state: &State, next: &Site) -> bool {
             || programs_needed_on(next, name).iter().any(|program| !programs.contains(program))
     };
     state.members.values().any(needs_more) || (next.firewall.is_some() && state.site.firewall.is_none())
-}
-
-/// The error says why the server cannot be reached.
-async fn connect(session: &Session, args: &ApplyArgs, member: &Member) -> Result<Host, String> {
-    if args.no_ssh {
-        return Err("--no-ssh was given".into());
-    }
-    let context_file = session.context_file().ok_or("there is no context file")?;
-    let destination = destinations::load(context_file)?.remove(member.name.as_str()).ok_or_else(|| {
-        format!(
-            "{} has no ssh destination, such as NAME = \"root@HOST\"",
-            destinations::file(context_file).display()
-        )
-    })?;
-    // ssh would prompt on the terminal of the script's user.
-    let batch = if std::io::stdin().is_terminal() { "" } else { " -o BatchMode=yes" };
-    let ssh = Ssh::new(&format!("{}{batch}", args.ssh))
-        .map_err(|error| format!("cannot create a directory for ssh sockets: {error}"))?;
-    let connecting = async {
-        let mut host = Host::connect(ssh, &destination).await?;
-        if Survey::of(&host).await?.needs_sudo() {
-            host.use_sudo();
-        }
-        Ok((steps::existing_key(&host).await?, host))
-    };
-    let connected = progress::during(&format!("connecting to {destination}"), connecting).await;
-    let (key, host) =
-        connected.map_err(|error: RemoteError| format!("could not {}: {}", error.step, error.why))?;
-    if key == Some(member.key) {
-        Ok(host)
-    } else {
-        Err(format!("{destination} is another server: it lacks this one's key"))
-    }
 }

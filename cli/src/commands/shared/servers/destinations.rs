@@ -1,13 +1,17 @@
 //! `ssh.toml`, beside the operator's `mesh.toml`: the ssh destination of each server. `stead deploy` writes it, and
-//! `stead apply` reads it.
+//! `stead apply` and `stead unprotect` read it.
 //!
 //! It is a file of its own, because earlier releases refuse unknown keys in `mesh.toml`. It holds no ssh command: a
 //! context in the working directory must not be able to run a program.
 
+use crate::commands::shared::session::Session;
 use crate::output::note;
+use crate::progress;
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, IsTerminal as _};
 use std::path::{Path, PathBuf};
+use stead_deploy::servers::{Host, RemoteError, Ssh, Survey, steps};
+use stead_proto::roster::Member;
 
 const HEADER: &str =
     "# How `stead apply` reaches each server by ssh, to try health checks and to copy tokens.\n";
@@ -42,6 +46,33 @@ pub(crate) fn record(context_file: &Path, destinations: impl Iterator<Item = (St
     });
     if let Err(why) = written {
         note(&format!("warning: {why}. `stead apply` may not reach the servers by ssh."));
+    }
+}
+
+/// Connects to a member, and makes sure that it has that key. The error says why the server cannot be reached.
+pub(crate) async fn connect(session: &Session, ssh: &str, member: &Member) -> Result<Host, String> {
+    let context_file = session.context_file().ok_or("there is no context file")?;
+    let destination = load(context_file)?.remove(member.name.as_str()).ok_or_else(|| {
+        format!("{} has no ssh destination, such as NAME = \"root@HOST\"", file(context_file).display())
+    })?;
+    // ssh would prompt on the terminal of the script's user.
+    let batch = if std::io::stdin().is_terminal() { "" } else { " -o BatchMode=yes" };
+    let ssh = Ssh::new(&format!("{ssh}{batch}"))
+        .map_err(|error| format!("cannot create a directory for ssh sockets: {error}"))?;
+    let connecting = async {
+        let mut host = Host::connect(ssh, &destination).await?;
+        if Survey::of(&host).await?.needs_sudo() {
+            host.use_sudo();
+        }
+        Ok((steps::existing_key(&host).await?, host))
+    };
+    let connected = progress::during(&format!("connecting to {destination}"), connecting).await;
+    let (key, host) =
+        connected.map_err(|error: RemoteError| format!("could not {}: {}", error.step, error.why))?;
+    if key == Some(member.key) {
+        Ok(host)
+    } else {
+        Err(format!("{destination} is another server: it lacks this one's key"))
     }
 }
 

@@ -1,0 +1,90 @@
+//! What a server needs in order to go on serving without stead: the database's port, and the endpoints' addresses.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use stead_proto::site::database::{DatabaseSpec, Installation, cluster_of_unit};
+
+use super::ssh::{Host, RemoteError, quoted};
+
+const WITHIN: Duration = Duration::from_secs(60);
+const DATABASE_PORT_SCRIPT: &str = include_str!("database_port.sh");
+/// Repeats its arguments for up to 30 s.
+const UNTIL: &str =
+    r#"until_it() { for try in $(seq 600); do "$@" 2> /dev/null && return; sleep 0.05; done; "$@"; }"#;
+
+/// Installs units that take the place of the relay, and returns the database's own port.
+pub async fn prepare_database_port(host: &Host, spec: &DatabaseSpec) -> Result<u16, RemoteError> {
+    let (step, port) = ("prepare the database's port", spec.port);
+    let script = format!(
+        "set -eu; {}\nown=$(port); set -- {port} $((own))\n{DATABASE_PORT_SCRIPT}\necho $2",
+        functions(&spec.installation)
+    );
+    let said = host.run(step, &script, &[], WITHIN).await?;
+    said.trim().parse().ok().filter(|own| *own != 0).ok_or_else(|| RemoteError {
+        destination: host.destination().into(),
+        step: step.into(),
+        why: format!("{:?} is not a port", said.trim()),
+        advice: None,
+    })
+}
+
+/// Starts these units as soon as the relay has closed the port. Fails unless the agent has also undone its settings.
+pub async fn take_database_port(host: &Host, spec: &DatabaseSpec) -> Result<(), RemoteError> {
+    let port = spec.port;
+    let script = format!(
+        "set -eu; {}\n{UNTIL}\n\
+         is_free() {{ ! grep -q ' 0100007F:{port:04X} 00000000:0000 0A ' /proc/net/tcp; }}\n\
+         systemctl is-active --quiet database-port-{port}.socket || until_it is_free\n\
+         systemctl start database-port-{port}.socket\n\
+         until_it is_released || {{ echo 'the agent has not undone its settings' >&2; exit 1; }}",
+        functions(&spec.installation)
+    );
+    let taken = host.run("let the database work without stead", &script, &[], WITHIN).await;
+    taken.map(drop).map_err(|error| RemoteError {
+        advice: Some("see \"Remove a database\" in docs/databases.md"),
+        ..error
+    })
+}
+
+/// The command that gives the server this address again, if it has it now.
+pub async fn address_command(host: &Host, address: IpAddr) -> Result<Option<String>, RemoteError> {
+    let script = format!(
+        "ip -o address show to {address} | awk '{{ print \"ip address replace \" $4 \" dev \" $2; exit }}'"
+    );
+    let said = host.run("look for the endpoint's address", &script, &[], WITHIN).await?;
+    Ok(Some(said.trim().to_owned()).filter(|command| !command.is_empty()))
+}
+
+/// Runs the result of [`address_command`].
+pub async fn add_address(host: &Host, command: &str) -> Result<(), RemoteError> {
+    host.run("add the endpoint's address", command, &[], WITHIN).await.map(drop)
+}
+
+/// Shell functions: `port` prints the database's own, and `is_released` tells whether it would start writable.
+fn functions(installation: &Installation) -> String {
+    let mysqld = |client: &str, settings: &str| {
+        format!(
+            "port() {{ setpriv --reuid mysql --regid mysql --clear-groups {client} --user=mysql --protocol=socket -Nse 'select @@port'; }}\n\
+             is_released() {{ [ ! -e /etc/mysql/{settings} ]; }}"
+        )
+    };
+    let postgres = |inside: &str| {
+        format!(
+            "port() {{ {inside} 'sed -n 4p \"$PGDATA/postmaster.pid\"'; }}\n\
+             is_released() {{ {inside} '[ ! -e \"$PGDATA/standby.signal\" ]'; }}"
+        )
+    };
+    match installation {
+        Installation::MySql => mysqld("mysql", "mysql.conf.d/zz-stead.cnf"),
+        Installation::Unit(unit) => match cluster_of_unit(unit) {
+            Some((version, name)) => postgres(&format!(
+                "PGDATA=$(pg_conftool --short {version} {} show data_directory) sh -c",
+                quoted(name)
+            )),
+            None => mysqld("mariadb", "mariadb.conf.d/99-stead.cnf"),
+        },
+        Installation::Directory { data, .. } => postgres(&format!("PGDATA={} sh -c", quoted(data))),
+        Installation::Container(name) => postgres(&format!("docker exec {} sh -c", quoted(name))),
+    }
+}
