@@ -45,6 +45,7 @@ mod site;
 mod status;
 mod syn;
 mod try_checks;
+mod unprotect;
 mod watch;
 mod what_if;
 mod why;
@@ -95,6 +96,7 @@ enum Command {
     Invite(invite::InviteArgs),
     Join(join::JoinArgs),
     Remove(remove::RemoveArgs),
+    Unprotect(unprotect::UnprotectArgs),
     Isolate(isolate::IsolateArgs),
     Accept(accept::AcceptArgs),
     Inspect(inspect::InspectArgs),
@@ -155,6 +157,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Invite(args) => on_runtime(session()?, async |s| invite::run(s, args).await),
         Command::Join(args) => join::run(args, global, output),
         Command::Remove(args) => on_runtime(session()?, async |s| remove::run(s, args).await),
+        Command::Unprotect(args) => on_runtime(session()?.patient(), async |s| unprotect::run(s, args).await),
         Command::Isolate(args) => on_runtime(session()?, async |s| isolate::run(s, args).await),
         Command::Accept(args) => on_runtime(session()?, async |s| accept::run(s, args).await),
         Command::Readmit(args) => {

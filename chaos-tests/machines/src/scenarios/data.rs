@@ -6,8 +6,8 @@ use crate::sites::Site;
 use crate::world::World;
 use anyhow::ensure;
 
-const DATABASE: &str = "/databases/0/state";
-const PRIMARY: &str = "/databases/0/primary";
+pub(super) const DATABASE: &str = "/databases/0/state";
+pub(super) const PRIMARY: &str = "/databases/0/primary";
 
 pub(super) fn play(world: &mut World, site: &'static Site) -> anyhow::Result<()> {
     let (laptop, mut visitor) = site.boot(world)?;
@@ -49,7 +49,7 @@ pub(super) fn play(world: &mut World, site: &'static Site) -> anyhow::Result<()>
 }
 
 /// The steps of docs/databases.md and docs/files.md.
-fn protect_data(world: &mut World, laptop: &Laptop, site: &Site) -> anyhow::Result<()> {
+pub(super) fn protect_data(world: &mut World, laptop: &Laptop, site: &Site) -> anyhow::Result<()> {
     let unit = world.machine("web1")?.shell()?.run(site.database_unit)?;
     laptop.extend_site(&format!(
         "[database.main]\non = ['web1', 'web2']\nunit = '{}'\n\n[files.uploads]\non = ['web1', 'web2']\npath = '{}'\n",
@@ -65,7 +65,7 @@ fn protect_data(world: &mut World, laptop: &Laptop, site: &Site) -> anyhow::Resu
     wait_until_protected(laptop)
 }
 
-fn wait_until_protected(laptop: &Laptop) -> anyhow::Result<()> {
+pub(super) fn wait_until_protected(laptop: &Laptop) -> anyhow::Result<()> {
     laptop.wait_for("stead status")?;
     laptop.wait_for_status(DATABASE, "protected")
 }

@@ -5,7 +5,7 @@ use crate::sites::SHOP;
 use crate::world::World;
 use anyhow::ensure;
 
-const CERTIFICATE: &str = "[certificate.www]
+pub(super) const CERTIFICATE: &str = "[certificate.www]
 names = ['www.example.org']
 reload = { unit = 'nginx.service' }
 ca = 'https://ca.example.org:14000/dir'

@@ -1,6 +1,7 @@
 //! The scenarios. To add one, write a function that fails if stead does not do what its manual says, and list it here.
 
 mod data;
+mod everyday;
 mod mistakes;
 mod readme;
 mod stock_kernel;
@@ -57,6 +58,30 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         images: WITH_SHOP,
         needs: &[],
         play: |world| data::play(world, &SHOP),
+    },
+    Scenario {
+        name: "maintenance",
+        about: "The blog's copy gets FLUSH PRIVILEGES, its primary an upgrade, and its uploads `rm -rf`",
+        on: &[Debian::Trixie],
+        images: WITH_WORDPRESS,
+        needs: &[],
+        play: everyday::maintenance,
+    },
+    Scenario {
+        name: "leave-wordpress",
+        about: "`stead unprotect` leaves the blog on one server, also after a reboot",
+        on: &[Debian::Trixie],
+        images: WITH_WORDPRESS,
+        needs: &[],
+        play: |world| everyday::leave(world, &WORDPRESS),
+    },
+    Scenario {
+        name: "leave-postgresql",
+        about: "The same with the Django application",
+        on: &[Debian::Bookworm],
+        images: WITH_SHOP,
+        needs: &[],
+        play: |world| everyday::leave(world, &SHOP),
     },
     Scenario {
         name: "late-token",
