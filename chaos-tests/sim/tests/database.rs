@@ -40,8 +40,8 @@ fn every_rule_is_needed() {
         D6Forgotten,
     ] {
         let engine = if rule == D6Forgotten { Engine::MariaDb } else { Engine::Postgres };
-        // This one needs a takeover within a moment, and 621 is the first seed that has it.
-        let seeds = if rule == D4Emptied { 621..3_000 } else { 0..300 };
+        // This one needs a takeover within a moment, and 1061 is a seed that has it.
+        let seeds = if rule == D4Emptied { 1_061..4_000 } else { 0..300 };
         let mut failures = seeds.filter_map(|seed| search([seed], engine, Rules::SOUND.without(rule)).err());
         let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
         assert!(unsafe_run.is_some(), "{rule:?} is disabled, but no run lost data");

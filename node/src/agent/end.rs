@@ -17,13 +17,15 @@ use crate::log_events;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum End {
     Stop,
+    /// The machine shuts down.
+    Shutdown,
     /// The sender starts the next agent at once.
     Restart,
 }
 
 pub(super) async fn wait_for_end(
     worker: tokio::task::JoinHandle<Option<Memory>>,
-    mut tasks: tokio::task::JoinSet<()>,
+    tasks: &mut tokio::task::JoinSet<()>,
     another_uplink: impl Future<Output = ()>,
     mut recoveries: mpsc::Receiver<Part>,
     outgrown: impl Future<Output = AgentError>,
@@ -32,7 +34,12 @@ pub(super) async fn wait_for_end(
     let mut terminate = signal(SignalKind::terminate()).map_err(AgentError::Threads)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(AgentError::Threads)?;
     let mut restart = signal(SignalKind::user_defined2()).map_err(AgentError::Threads)?;
+    let mut shutdown = signal(SignalKind::user_defined1()).map_err(AgentError::Threads)?;
     tokio::select! {
+        _ = shutdown.recv() => {
+            tracing::info!(event = %log_events::AGENT_STOPPED, "the server shuts down");
+            return Ok(End::Shutdown);
+        }
         _ = restart.recv() => {
             tracing::info!(event = %log_events::AGENT_STOPPED, "asked to restart");
             return Ok(End::Restart);

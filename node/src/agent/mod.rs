@@ -19,6 +19,7 @@ mod error;
 mod event_loop;
 mod events;
 mod flood;
+mod host_shutdown;
 #[cfg(feature = "hostile")]
 pub mod hostile;
 mod inbox;
@@ -37,8 +38,8 @@ use crate::config::Config;
 /// Rereads the configuration. Returns `None` if it is invalid.
 pub type Reload = Box<dyn Fn() -> Option<Config> + Send>;
 
-/// Runs the agent until SIGTERM or SIGINT, then releases its endpoints. After SIGUSR2 it leaves them to the next
-/// agent instead. On SIGHUP it calls `reload` and applies the new peer addresses; other settings need a restart.
+/// Runs the agent until SIGTERM or SIGINT, then releases its endpoints. After SIGUSR1 it first hands its databases over.
+/// After SIGUSR2 it leaves the endpoints to the next agent. On SIGHUP it calls `reload` and applies the new peer addresses; other settings need a restart.
 ///
 /// # Errors
 /// [`AgentError`], which includes the remedy.

@@ -29,6 +29,7 @@ use super::event_loop::realtime;
 use super::event_loop::run::EventLoop;
 use super::events::report_unhealthy;
 use super::flood::monitor;
+use super::host_shutdown;
 use super::peers::recovery_notifier::RecoveryNotifier;
 use super::peers::rpc::{self, PeerRaftClient};
 use super::peers::state_sync::accepted_keys;
@@ -207,7 +208,15 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (flood_monitor, monitor_ended) = monitor::start(context).map_err(AgentError::Threads)?;
 
     let peers = agent.worker.database_peers.subscribe();
-    let databases = Databases::new(me, config, &identity, (states.clone(), peers), event_sender.clone());
+    let is_shutting_down = watch::Sender::new(false);
+    let databases = Databases::new(
+        me,
+        config,
+        &identity,
+        (states.clone(), peers),
+        event_sender.clone(),
+        is_shutting_down.subscribe(),
+    );
     let files = crate::files::Context {
         me,
         data_dir: config.data_dir.join("files"),
@@ -311,8 +320,14 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let outgrown = outgrown(states.clone());
     let found = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
     let another_uplink = link_changes::run(found, drives, event_sender.clone());
-    let ended = wait_for_end(worker, agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
-    if matches!(ended, Ok(End::Stop)) {
+    tokio::spawn(host_shutdown::register());
+    let ended =
+        wait_for_end(worker, &mut agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
+    if matches!(ended, Ok(End::Shutdown)) {
+        host_shutdown::leave_databases(me, states, &is_shutting_down).await;
+    }
+    drop(agent.tasks);
+    if matches!(ended, Ok(End::Stop | End::Shutdown)) {
         consensus.announce_commits(ANNOUNCE_TIMEOUT).await;
     }
     let last = if matches!(ended, Ok(End::Restart)) { Event::Restart } else { Event::Stop };

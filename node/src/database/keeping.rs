@@ -41,6 +41,7 @@ pub(super) struct Context {
     pub(super) peers: watch::Receiver<Peers>,
     /// The servers that the relay reaches.
     pub(super) connected: watch::Receiver<BTreeSet<NodeId>>,
+    pub(super) is_shutting_down: watch::Receiver<bool>,
     pub(super) updates: mpsc::Sender<Update>,
 }
 
@@ -95,6 +96,9 @@ impl Keeping {
         loop {
             let local = installed.observe().await;
             let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
+            if *self.context.is_shutting_down.borrow() {
+                keeper.begin_shutdown();
+            }
             let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, (&state, spec), &local);
             let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
             let target = record

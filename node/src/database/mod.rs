@@ -83,6 +83,7 @@ impl Databases {
         identity: &Identity,
         (states, peers): (watch::Receiver<Arc<State>>, watch::Receiver<Peers>),
         events: mpsc::Sender<Event>,
+        is_shutting_down: watch::Receiver<bool>,
     ) -> Self {
         let (update_sender, updates) = mpsc::channel(DATABASES_MAX);
         let connected = watch::Sender::default();
@@ -95,6 +96,7 @@ impl Databases {
                 states,
                 peers,
                 connected: connected.subscribe(),
+                is_shutting_down,
                 updates: update_sender,
             },
             events,

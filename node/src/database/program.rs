@@ -34,6 +34,10 @@ pub(super) fn command_as((user, group): (u32, u32), program: &Path, path: &Path)
 /// A job that takes long goes on by itself, although this fails.
 pub(super) async fn systemctl(verb: &str, unit: &str) -> Result<(), Error> {
     let mut command = Command::new("systemctl");
+    if verb == "stop" {
+        // An application that requires the unit must go on, and in a shutdown the job would wait for the agent.
+        command.arg("--job-mode=ignore-dependencies");
+    }
     command.args([verb, "--", unit]);
     let started = run(command, "", START_WITHIN, drop).await;
     started.map_err(|error| Error::Refused(format!("{error}. See `journalctl -u {unit}`")))

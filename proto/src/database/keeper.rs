@@ -48,6 +48,7 @@ pub struct Keeper {
     /// Since when the server does not run while a package manager is at work.
     upgraded_since: Option<Instant>,
     has_stopped_it: bool,
+    is_shutting_down: bool,
     /// By [`Action::as_str`].
     failures: BTreeMap<&'static str, (Backoff, String)>,
     access: Access,
@@ -69,6 +70,7 @@ impl Keeper {
             hung_since: None,
             upgraded_since: None,
             has_stopped_it: false,
+            is_shutting_down: false,
             failures: BTreeMap::new(),
             access: Access::default(),
             confirmed,
@@ -81,11 +83,17 @@ impl Keeper {
         self.confirmed
     }
 
+    /// The machine is about to shut down. A primary hands over, and a copy leaves the synchronous set while it still confirms commits.
+    pub const fn begin_shutdown(&mut self) {
+        self.is_shutting_down = true;
+    }
+
     pub fn step(&mut self, facts: &Facts<'_>) -> Step {
         let paused = self.failures.iter().filter(|(_, (pause, _))| !pause.is_over(facts.now));
         let is_off = facts.local.is_being_upgraded && facts.local.server.position().is_none();
         self.upgraded_since = is_off.then(|| self.upgraded_since.unwrap_or(facts.now));
         let is_left_alone = self.upgraded_since.is_some_and(|since| facts.now.since(since) < UPGRADE_MAX);
+        let is_in_service = facts.in_service.contains(&facts.me);
         let mut turn = Turn {
             facts,
             step: Step::default(),
@@ -93,7 +101,8 @@ impl Keeper {
             nonce: self.nonce,
             rules: self.rules,
             paused: paused.map(|(action, _)| *action).collect(),
-            may_start: !is_left_alone && (self.has_stopped_it || facts.in_service.contains(&facts.me)),
+            may_start: !is_left_alone && !self.is_shutting_down && (self.has_stopped_it || is_in_service),
+            must_leave: self.is_shutting_down || !is_in_service,
             wants_action: false,
         };
         self.hung_since = (facts.local.server == Server::Hung).then(|| self.hung_since.unwrap_or(facts.now));
@@ -134,6 +143,8 @@ impl Keeper {
         }
         if record.primary == facts.me {
             self.keep_primary(turn, record);
+        } else if self.is_shutting_down {
+            turn.step.seen.stage = Stage::Waiting;
         } else {
             self.following.step(turn, record);
         }

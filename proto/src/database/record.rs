@@ -2,6 +2,7 @@
 
 use crate::id::NodeId;
 use crate::rules::{Rule, Rules};
+use crate::site::database::Engine;
 use alloc::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +75,14 @@ pub struct Takeover {
 }
 
 impl Record {
+    /// Whether commits would wait if this server stopped now, although another could go on without it.
+    #[must_use]
+    pub fn waits_for(&self, node: NodeId, engine: Engine) -> bool {
+        // A new primary of MariaDB opens only after one more entry, and this server may be the leader.
+        let is_switching = engine == Engine::MariaDb && self.previous == Some(node);
+        is_switching || self.synced.contains(&node) || (self.primary == node && !self.synced.is_empty())
+    }
+
     /// The first record, or one in which an operator has chosen the primary.
     #[must_use]
     pub fn begin(index: u64, primary: NodeId, system_id: u64) -> Self {

@@ -55,6 +55,8 @@ pub(super) struct Turn<'a> {
     pub(super) paused: BTreeSet<&'static str>,
     /// False if the database was stopped by somebody else on a drained server, as for maintenance, or by a package manager.
     pub(super) may_start: bool,
+    /// Whether any other server would be a better primary.
+    pub(super) must_leave: bool,
     /// Whether any action was wanted, even a paused one.
     pub(super) wants_action: bool,
 }

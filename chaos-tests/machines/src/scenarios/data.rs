@@ -43,6 +43,11 @@ pub(super) fn play(world: &mut World, site: &'static Site) -> anyhow::Result<()>
         wait_until_protected(&laptop)?;
         visitor.wait_until_served()?;
         visitor.report(&format!("during the reboot of {server}"));
+        let log = world.machine(server)?.shell()?.run("journalctl --unit stead --output cat")?;
+        ensure!(
+            log.contains("the server shuts down") && !log.contains("still depends on this server"),
+            "the reboot of {server} was no planned move"
+        );
     }
     laptop.check_firewalls(&SERVERS)?;
     visitor.check_writes(site, &world.machine(&laptop.status(PRIMARY)?)?.shell()?)

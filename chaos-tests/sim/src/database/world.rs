@@ -18,6 +18,7 @@ use crate::rng::Rng;
 
 const TICK: Span = Span::from_ms(100);
 const PATIENCE: Span = Span::from_ms(1_000);
+const SHUTDOWN_MAX: Span = Span::from_ms(8_000);
 const FAULTY_TICKS: u64 = 1_500;
 /// Longer than the keepers' pauses after that many faults.
 const CALM_TICKS_MAX: u64 = 12_000;
@@ -66,6 +67,8 @@ struct Host {
     /// Restored, and cut off from the log while it counts as synchronous. The rules cannot know what such a copy
     /// lacks once it is past the floor.
     is_held_back: bool,
+    /// During an orderly shutdown: when it goes on at the latest.
+    reboots_at: Option<Instant>,
 }
 
 impl<'t> World<'t> {
@@ -80,6 +83,7 @@ impl<'t> World<'t> {
             open: Default::default(),
             image: None,
             is_held_back: false,
+            reboots_at: None,
         };
         let mut hosts: Vec<Host> =
             (0..rng.between(2, if engine == Engine::MariaDb { 2 } else { 3 })).map(host).collect();
@@ -181,7 +185,12 @@ impl<'t> World<'t> {
                 host.postgres.start();
             }
             8..=10 => drop(self.cuts.insert((at.min(other), at.max(other)))),
-            11..=15 => self.cuts.clear(),
+            11..=14 => self.cuts.clear(),
+            15 => {
+                host.keeper.iter_mut().for_each(Keeper::begin_shutdown);
+                host.reboots_at = Some(self.now.after(SHUTDOWN_MAX));
+                self.cuts.clear();
+            }
             16 => self.holder = host.id,
             17..=18 => host.image = host.image.take().or(host.postgres.disk.clone()),
             _ => {
@@ -209,6 +218,14 @@ impl<'t> World<'t> {
         let is_cut_off =
             self.cuts.iter().any(|(one, other)| *one == at || *other == at) && self.rng.chance(900_000);
         let host = &mut self.hosts[at];
+        if host
+            .reboots_at
+            .take_if(|at| self.now >= *at || !self.log[host.view].waits_for(host.id, self.engine))
+            .is_some()
+        {
+            (host.keeper, host.open) = (None, Default::default());
+            host.postgres.start();
+        }
         let Some(keeper) = &mut host.keeper else {
             if !is_slow {
                 host.keeper = Some(Keeper::new(self.rng.bits(), host.confirmed, self.rules));

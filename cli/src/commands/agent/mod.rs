@@ -28,7 +28,8 @@ Examples:
   stead agent --config /etc/stead/agent.toml --create   # the first start of this server
   stead agent --config /etc/stead/agent.toml --check    # only check the file
 
-The agent runs until it receives SIGTERM, then hands the site over and exits with 0. After SIGUSR2 it keeps the site for an agent
+The agent runs until it receives SIGTERM, then hands the site over and exits with 0. After SIGUSR1, which announces a
+shutdown of the server, it hands its databases over first. After SIGUSR2 it keeps the site for an agent
 that starts within two seconds. Exit code 5 means: start it again at once, for example because its network interface has appeared.
 So its systemd unit needs Restart=on-failure or Restart=always; the site stays up during such a restart. Any other code is a failure.
 
