@@ -206,14 +206,14 @@ impl Survey {
             notes.push(format!("less than {} MB of memory; the agent uses 30 MB", MEMORY_KB_MIN >> 10));
         }
         match self.fact("firewall") {
-            "ufw" => notes.push("ufw is active: allow mesh traffic with `ufw allow 7832:7834/udp`".into()),
+            "ufw" => notes.push("ufw is active: allow mesh traffic with `ufw allow 7832:7834/udp`, and the site's ports even if Docker publishes them, as with `ufw allow 80,443/tcp`".into()),
             "firewalld" => notes.push(
                 "firewalld is active: allow mesh traffic with `firewall-cmd --permanent \
-                 --add-port=7832-7834/udp && firewall-cmd --reload`"
+                 --add-port=7832-7834/udp && firewall-cmd --reload`, and the site's ports even if Docker publishes them"
                     .into(),
             ),
             "nft" => notes
-                .push("the firewall drops inbound traffic by default: allow UDP ports 7832 to 7834".into()),
+                .push("the firewall drops inbound traffic by default: allow UDP ports 7832 to 7834, and the site's ports".into()),
             _ => {}
         }
         let banners = BAN_TOOLS.iter().filter(|banner| self.fact(banner.name) == "yes");

@@ -9,10 +9,13 @@
 //! | the application's reply to the forwarder | is routed to loopback, although it has the visitor's address |
 //! | the application's reply on an open, direct connection | passes the gate; otherwise the visitor would wait in vain after a move |
 //!
+//! An [`OwnedTable`] repeats the rules, so that connections go on while a reload of the host's firewall has removed them.
+//!
 //! **Invariant.** A TPROXY rule matches only while the forwarder listens. Without it, visitors are served or
 //! refused as if these rules did not exist. A move of the lease changes no rule.
 
 use super::gate_nft::prefix;
+use super::owned_table::OwnedTable;
 use super::reset_rule::MARK as REFUSED_MARK;
 use crate::nfnetlink::{Family, Nfnetlink};
 use crate::nft;
@@ -29,6 +32,8 @@ pub(crate) const FORWARDER_MARK: u32 = 0x5ead_0c11;
 const REPLY_MARK: u32 = 0x5ead_0c12;
 /// On the forwarder's packets to the application, which must not be diverted again.
 const DIAL_MARK: u32 = 0x5ead_0c13;
+/// In the place of [`REPLY_MARK`], on replies that come from a container.
+const CONTAINER_MARK: u32 = 0x5ead_0c14;
 /// The segment size by which an agent's check is recognised. Unlike a port or a type of service, it survives NAT.
 pub(crate) const CHECK_MSS: u32 = 1_132;
 
@@ -53,6 +58,7 @@ pub(crate) struct Divert {
     table: String,
     kernel: Option<Nfnetlink>,
     installed: Option<Rules>,
+    spare: Option<OwnedTable>,
 }
 
 impl Divert {
@@ -61,6 +67,7 @@ impl Divert {
             table: prefix(instance).replacen("gate", "forward", 1),
             kernel: Nfnetlink::open().ok(),
             installed: None,
+            spare: None,
         }
     }
 
@@ -69,19 +76,39 @@ impl Divert {
         let families = [IpAddr::is_ipv4, IpAddr::is_ipv6].map(|is| rules.own.iter().copied().find(is));
         Rtnl::open()
             .and_then(|mut rtnl| {
-                families.into_iter().flatten().try_for_each(|like| rtnl.route_to_loopback(REPLY_MARK, like))
+                families
+                    .into_iter()
+                    .flatten()
+                    .try_for_each(|like| rtnl.route_to_loopback(REPLY_MARK, CONTAINER_MARK, like))
             })
             .map_err(|error| format!("cannot add its route: {error}"))?;
         if self.installed.as_ref() != Some(&rules) || !self.exists() {
-            nft::run(&ruleset(&self.table, &rules))
+            nft::run(&format!("add table inet {}\n{}", self.table, ruleset(&self.table, &rules, 0)))
                 .map_err(|why| format!("cannot add its firewall rules: {why}"))?;
+            if let Err(error) = self.repeat(rules.clone()) {
+                tracing::debug!(%error, "the firewall rules of forwarding will not survive a flush");
+            }
             self.installed = Some(rules);
         }
         Ok(())
     }
 
+    /// Puts the rules into the spare table, whose chains run just after those of the first.
+    fn repeat(&mut self, mut rules: Rules) -> std::io::Result<()> {
+        // A second draw would divert more than the share.
+        rules.ports.values_mut().filter(|percent| **percent < 100).for_each(|percent| *percent = 0);
+        let mut spare = match self.spare.take() {
+            Some(spare) => spare,
+            None => OwnedTable::create(self.table.replacen("forward", "spare", 1))?,
+        };
+        spare.change(&ruleset(spare.name(), &rules, 1))?;
+        self.spare = Some(spare);
+        Ok(())
+    }
+
     /// Removes the rules. The route stays, and matches nothing without them.
     pub(crate) fn remove(&mut self) {
+        self.spare = None;
         if self.exists()
             && let Err(why) = nft::run(&format!("delete table inet {}\n", self.table))
         {
@@ -97,18 +124,22 @@ impl Divert {
 }
 
 /// One transaction that rewrites the chains. Deleting the table would stop connection tracking for a moment.
-fn ruleset(table: &str, rules: &Rules) -> String {
+/// `later` is added to their priorities.
+fn ruleset(table: &str, rules: &Rules, later: i32) -> String {
     let ports = set(rules.ports.keys());
     let dialled = set(rules.ports.keys().chain(&rules.proxy_ports));
     let mut text = format!(
-        "add table inet {table}\nadd set inet {table} diverted {{ type inet_service; flags dynamic,timeout; timeout 5s; }}\n"
+        "add set inet {table} diverted {{ type inet_service; flags dynamic,timeout; timeout 5s; }}\n"
     );
-    let (mut arrive, mut keep, mut finish) = (Vec::new(), Vec::new(), Vec::new());
-    let reply = format!("ct mark {REPLY_MARK:#x} ct direction reply meta mark set {REPLY_MARK:#x} accept");
-    let mut tracked = vec![reply.clone()];
+    let (mut keep, mut finish) = (Vec::new(), Vec::new());
+    // The first table may have diverted it already.
+    let mut arrive = vec![format!("iif != lo meta mark {FORWARDER_MARK:#x} accept")];
+    let reply =
+        |mark: u32| format!("ct mark {REPLY_MARK:#x} ct direction reply meta mark set {mark:#x} accept");
+    let mut tracked = vec![format!("iif lo {}", reply(REPLY_MARK)), reply(CONTAINER_MARK)];
     let mut leave = vec![
         "meta l4proto != tcp accept".into(),
-        reply,
+        reply(REPLY_MARK),
         format!("ct mark {REPLY_MARK:#x} meta mark set {DIAL_MARK:#x} accept"),
     ];
     for (family, own) in by_family(&rules.own) {
@@ -140,14 +171,16 @@ fn ruleset(table: &str, rules: &Rules) -> String {
         ("divert", None, divert(rules)),
         ("visitor", None, visitor(rules)),
         // Before the reset rule.
-        ("arrive", Some("filter hook prerouting priority -360"), arrive),
-        ("tracked", Some("filter hook prerouting priority -140"), tracked),
-        ("keep", Some("nat hook prerouting priority -120"), keep),
-        ("leave", Some("route hook output priority -140"), leave),
+        ("arrive", Some(("filter hook prerouting", -360)), arrive),
+        ("tracked", Some(("filter hook prerouting", -140)), tracked),
+        ("keep", Some(("nat hook prerouting", -120)), keep),
+        ("leave", Some(("route hook output", -140)), leave),
         // After Docker has restored the public address.
-        ("finish", Some("filter hook postrouting priority 110"), finish),
+        ("finish", Some(("filter hook postrouting", 110)), finish),
     ] {
-        let hook = hook.map(|hook| format!("{{ type {hook}; }}")).unwrap_or_default();
+        let hook = hook
+            .map(|(hook, priority)| format!("{{ type {hook} priority {}; }}", priority + later))
+            .unwrap_or_default();
         let _ = writeln!(text, "add chain inet {table} {chain} {hook}\nflush chain inet {table} {chain}");
         text.extend(body.iter().map(|rule| format!("add rule inet {table} {chain} {rule}\n")));
     }

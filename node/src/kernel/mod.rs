@@ -17,6 +17,7 @@ pub mod host_addresses;
 pub(crate) mod instance_lock;
 pub(crate) mod nfnetlink;
 pub(crate) mod nft;
+mod owned_table;
 pub mod reset_rule;
 pub(crate) mod sock_diag;
 

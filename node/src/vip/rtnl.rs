@@ -33,6 +33,8 @@ const DUMP_MAX: usize = 65_536;
 const LOOPBACK_IFINDEX: u32 = 1;
 /// Before the rules of VPNs and the main table.
 const RULE_PRIORITY: u32 = 78;
+/// `RT_TABLE_MAIN`.
+const MAIN_TABLE: u32 = 254;
 
 /// Why a netlink request failed, and what to do about it.
 #[derive(Debug, thiserror::Error)]
@@ -165,18 +167,36 @@ impl Rtnl {
     }
 
     /// Delivers packets with `mark` locally, in the family of `like`. The mark is also the number of the table.
-    pub fn route_to_loopback(&mut self, mark: u32, like: IpAddr) -> Result<(), RtnlError> {
-        let (mut route, mut rule) = (RouteMessage::default(), RuleMessage::default());
+    ///
+    /// `arriving_mark` does the same only for packets from another interface than loopback. With `src_valid_mark`, which Tailscale
+    /// sets, the kernel checks their source by a lookup with their mark, as if from loopback, and drops them if that finds this route.
+    pub fn route_to_loopback(
+        &mut self,
+        mark: u32,
+        arriving_mark: u32,
+        like: IpAddr,
+    ) -> Result<(), RtnlError> {
+        let mut route = RouteMessage::default();
         (route.header.address_family, route.header.protocol) = (family(like), RouteProtocol::Static);
         (route.header.kind, route.header.scope) = (RouteType::Local, RouteScope::Host);
         route.attributes = vec![RouteAttribute::Table(mark), RouteAttribute::Oif(LOOPBACK_IFINDEX)];
-        (rule.header.family, rule.header.action) = (family(like), RuleAction::ToTable);
-        rule.attributes = vec![
-            RuleAttribute::Priority(RULE_PRIORITY),
-            RuleAttribute::FwMark(mark),
-            RuleAttribute::Table(mark),
-        ];
-        for message in [RouteNetlinkMessage::NewRoute(route), RouteNetlinkMessage::NewRule(rule)] {
+        let rule = |priority: u32, selected: u32, table: u32, from: Option<&str>| {
+            let mut rule = RuleMessage::default();
+            (rule.header.family, rule.header.action) = (family(like), RuleAction::ToTable);
+            rule.attributes = vec![
+                RuleAttribute::Priority(priority),
+                RuleAttribute::FwMark(selected),
+                RuleAttribute::Table(table),
+            ];
+            rule.attributes.extend(from.map(|name| RuleAttribute::Iifname(name.into())));
+            RouteNetlinkMessage::NewRule(rule)
+        };
+        for message in [
+            RouteNetlinkMessage::NewRoute(route),
+            rule(RULE_PRIORITY, mark, mark, None),
+            rule(RULE_PRIORITY - 1, arriving_mark, MAIN_TABLE, Some("lo")),
+            rule(RULE_PRIORITY, arriving_mark, mark, None),
+        ] {
             match self.request("add route", message, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL) {
                 Err(RtnlError::Kernel { source, .. }) if is(&source, Errno::EXIST) => {}
                 added => drop(added?),

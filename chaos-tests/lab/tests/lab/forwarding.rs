@@ -68,6 +68,7 @@ fn forwarding_follows_faults_and_never_reaches_a_server_without_the_lease() {
     play(
         Serve::One,
         &[
+            a_flush_of_all_rules_cuts_no_connection,
             an_agent_restart_cuts_no_connection,
             a_restart_of_the_holders_agent_cuts_no_connection,
             a_taken_port_is_reported_and_retried,
@@ -218,7 +219,29 @@ fn a_container_gets_forwarded_visitors(lab: &mut ForwardingLab, [holder, entry, 
         let (visitor, served) = pair(lab, through, &application)?;
         assert_eq!(served.peer_addr()?.ip(), visitor.local_addr()?.ip());
     }
-    Ok(())
+    // As Tailscale sets it.
+    lab.shell(holder, "echo 1 > /proc/sys/net/ipv4/conf/all/src_valid_mark")?;
+    pair(lab, entry, &application).map(drop)
+}
+
+/// As `systemctl reload nftables` does it.
+fn a_flush_of_all_rules_cuts_no_connection(
+    lab: &mut ForwardingLab,
+    [holder, entry, _]: Servers,
+) -> Result<()> {
+    let application = lab.listen(holder, PORT)?;
+    let open = pair(lab, entry, &application)?;
+    for _ in 0..10 {
+        for server in [holder, entry] {
+            lab.shell(server, "nft flush ruleset")?;
+            exchange(&open)?;
+            pair(lab, entry, &application)?;
+        }
+    }
+    lab.until("the agents have restored their tables", |lab| {
+        let tables = lab.shell(holder, "nft list tables")? + &lab.shell(entry, "nft list tables")?;
+        Ok(["stead_forward", "stead_refusal"].iter().all(|name| tables.matches(name).count() == 2))
+    })
 }
 
 fn the_syn_proxy_covers_the_forwarder(lab: &mut ForwardingLab, [holder, entry, _]: Servers) -> Result<()> {
