@@ -113,10 +113,6 @@ fn render(Inspected { node, changes, listeners, logins }: &Inspected, paint: Pai
     for Login { user, from, unix_ms } in logins.iter().take(LOGINS_SHOWN_MAX) {
         recent.row([date(*unix_ms), user.clone(), from.clone().unwrap_or_else(|| "the console".into())]);
     }
-    let recent = if logins.is_empty() {
-        "No logins are recorded in /var/log/wtmp.\n".into()
-    } else {
-        recent.render(paint)
-    };
+    let recent = if logins.is_empty() { "No logins are recorded.\n".into() } else { recent.render(paint) };
     [changes, sockets.render(paint), recent].join("\n")
 }

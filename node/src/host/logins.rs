@@ -1,6 +1,7 @@
 //! Successful and failed logins, from the files in which sshd records them (utmp(5)).
 //!
-//! Their records have fixed fields, so a user name cannot pass for an address, as it can in a text log.
+//! Their records have fixed fields, so a user name cannot pass for an address, as it can in a text log. Where sshd writes neither,
+//! [`sshd_journal`] takes their place.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -9,9 +10,9 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use stead_proto::host::{Login, bans};
 use stead_proto::limits::FAILED_LOGINS_REPORTED_MAX;
 use stead_proto::site::guard::Prefix;
-use stead_proto::time::Instant;
+use stead_proto::time::{Instant, Span};
 
-use super::Root;
+use super::{Root, sshd_journal};
 
 const SUCCESSFUL: &str = "/var/log/wtmp";
 const FAILED: &str = "/var/log/btmp";
@@ -21,6 +22,10 @@ const USER_PROCESS: [u8; 2] = 7_i16.to_ne_bytes();
 /// The newest records that are read at once.
 const RECORDS_MAX: u64 = 256;
 const FAILURES_KEPT_MAX: usize = 2_048;
+/// Each look at the journal starts a program.
+const JOURNAL_EVERY: Span = Span::from_ms(10_000);
+/// An upgrade may bring another sshd.
+const SSHD_EVERY: Span = Span::from_ms(3_600_000);
 
 /// The recent failed logins on this server.
 #[derive(Debug, Default)]
@@ -29,10 +34,16 @@ pub(super) struct FailedLogins {
     read: Option<(u64, u64)>,
     /// By this server's monotonic clock, so that setting its time has no effect.
     recent: VecDeque<(Instant, Prefix)>,
+    /// Whether the journal is the source, and when that was found out.
+    needs_journal: Option<(bool, Instant)>,
+    journal_read_at: Option<Instant>,
 }
 
-/// The newest first.
+/// The newest first. Blocks.
 pub(super) fn successful(root: &Root) -> Vec<Login> {
+    if sshd_journal::is_needed(root) {
+        return sshd_journal::successful();
+    }
     let (_, bytes) = appended(root, SUCCESSFUL, (0, 0));
     bytes
         .chunks_exact(LAYOUT.0)
@@ -43,13 +54,15 @@ pub(super) fn successful(root: &Root) -> Vec<Login> {
 }
 
 impl FailedLogins {
-    /// The counts of the sources that failed last.
+    /// The counts of the sources that failed last. Blocks.
     pub(super) fn update(&mut self, root: &Root, now: Instant) -> Vec<(Prefix, u16)> {
-        let (position, bytes) = appended(root, FAILED, self.read.unwrap_or_default());
-        // What was there before the first look is of unknown age.
-        if self.read.replace(position).is_some() {
-            let addresses = bytes.chunks_exact(LAYOUT.0).filter_map(|record| parse(record)?.from);
-            self.recent.extend(addresses.map(|address| (now, bans::source(address))));
+        self.needs_journal.take_if(|(_, at)| now.since(*at) >= SSHD_EVERY);
+        let (needs_journal, _) =
+            *self.needs_journal.get_or_insert_with(|| (sshd_journal::is_needed(root), now));
+        if needs_journal {
+            self.read_journal(now);
+        } else {
+            self.read_file(root, now);
         }
         self.recent.drain(..self.recent.len().saturating_sub(FAILURES_KEPT_MAX));
         self.recent.retain(|(at, _)| now.since(*at) < bans::COUNTED_FOR);
@@ -62,6 +75,23 @@ impl FailedLogins {
             }
         }
         counts
+    }
+
+    fn read_file(&mut self, root: &Root, now: Instant) {
+        let (position, bytes) = appended(root, FAILED, self.read.unwrap_or_default());
+        // What was there before the first look is of unknown age.
+        if self.read.replace(position).is_some() {
+            let addresses = bytes.chunks_exact(LAYOUT.0).filter_map(|record| parse(record)?.from);
+            self.recent.extend(addresses.map(|address| (now, bans::source(address))));
+        }
+    }
+
+    fn read_journal(&mut self, now: Instant) {
+        if self.journal_read_at.is_none_or(|at| now.since(at) >= JOURNAL_EVERY) {
+            let addresses = sshd_journal::failed(bans::COUNTED_FOR.as_ms() / 1_000);
+            self.recent = addresses.into_iter().rev().map(|address| (now, bans::source(address))).collect();
+            self.journal_read_at = Some(now);
+        }
     }
 }
 

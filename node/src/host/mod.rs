@@ -6,6 +6,7 @@ pub(crate) mod integrity;
 pub(crate) mod listening;
 mod logins;
 mod root;
+mod sshd_journal;
 
 pub use root::ROOT_VARIABLE;
 pub(crate) use root::Root;

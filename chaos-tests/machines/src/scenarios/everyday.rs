@@ -16,6 +16,12 @@ const UPGRADE: &str = r#"perl -e '
     fcntl LOCK, F_SETLK, my $all = pack "ssx4qqix4", F_WRLCK, 0, 0, 0, 0 or die;
     exit 1 if system "systemctl stop mariadb && sleep 5 && ! pgrep -x mariadbd && systemctl start mariadb"'"#;
 
+/// Failed logins from an address that is no member's, on both servers, so that sshd's own penalties do not end them.
+const GUESS: &str = "ip address add 10.90.4.77/24 dev eth0
+    for server in 10.90.2.2 10.90.3.2; do for n in $(seq 6); do
+        ssh -n -b 10.90.4.77 -o BatchMode=yes -o StrictHostKeyChecking=no -o ConnectTimeout=2 nobody$n@$server || true
+    done; done";
+
 pub(super) fn maintenance(world: &mut World) -> anyhow::Result<()> {
     let (site, (laptop, mut visitor)) = (&WORDPRESS, protected(world, &WORDPRESS, "")?);
     let (web1, web2) = (world.machine("web1")?.shell()?, world.machine("web2")?.shell()?);
@@ -28,6 +34,19 @@ pub(super) fn maintenance(world: &mut World) -> anyhow::Result<()> {
     visitor.wait_until_served()?;
     wait_until_protected(&laptop)?;
     visitor.check_undisturbed("during the maintenance", "web1")?;
+
+    println!("the servers reload their own firewall rules");
+    for _ in 0..10 {
+        web1.run("nft --file /etc/nftables.conf").and(web2.run("nft --file /etc/nftables.conf"))?;
+        visitor.wait_until_served()?;
+    }
+    visitor.check_undisturbed("during the reloads", "web1")?;
+    web1.run("nft list tables | grep stead_spare")?;
+
+    println!("somebody on tiny guesses user names");
+    laptop.wait_for("{ stead inspect web1 || true; } | grep 'root.*10.90.1.2'")?;
+    world.machine("tiny")?.shell()?.run(GUESS)?;
+    laptop.wait_for("{ stead firewall show || true; } | grep 10.90.4.77")?;
 
     println!("the primary's package is upgraded");
     web1.run(UPGRADE)?;

@@ -67,7 +67,9 @@ fn suggest(site: &Site, inspections: &[Inspection]) -> Suggestion {
         .flat_map(|it| it.logins.iter().filter_map(|login| login.from).chain(it.asked_from));
     let network = |address: IpAddr| Prefix::around(address, if address.is_ipv4() { 24 } else { 56 });
     let networks = BTreeSet::from_iter(own.filter(|address| !address.is_loopback()).map(network));
-    let mut rules = if (1..=NETWORKS_MAX).contains(&networks.len()) {
+    let mut rules = if inspections.iter().all(|it| it.logins.is_empty()) {
+        vec![allowed("ssh".into(), "no earlier login is known, and you may travel")]
+    } else if (1..=NETWORKS_MAX).contains(&networks.len()) {
         networks
             .iter()
             .map(|it| allowed(format!("ssh from {it}"), "this machine, or a recent login"))
@@ -130,12 +132,23 @@ mod tests {
             at: at.parse().unwrap(),
             program: name.into(),
         });
-        let inspection = Inspection {
+        let mut inspection = Inspection {
             asked_from: "203.0.113.7".parse().ok(),
             listeners: listeners.into(),
             ..Inspection::default()
         };
-        let text = render(&suggest(&SiteFile::parse("site.toml", site).unwrap().site, &[inspection]));
+        let parsed = SiteFile::parse("site.toml", site).unwrap().site;
+        assert_eq!(
+            suggest(&parsed, std::slice::from_ref(&inspection)).rules[0].rule,
+            "ssh",
+            "no login is known"
+        );
+        inspection.logins.push(stead_proto::host::Login {
+            user: "ann".into(),
+            from: inspection.asked_from,
+            unix_ms: 0,
+        });
+        let text = render(&suggest(&parsed, &[inspection]));
         let firewall = SiteFile::parse("site.toml", &format!("{site}{text}")).unwrap().site.firewall.unwrap();
         let rules = Vec::from_iter(firewall.allow.iter().map(ToString::to_string));
         assert_eq!(rules, ["22 from 203.0.113.0/24", "80", "25", "51820/udp"], "{text}");

@@ -20,6 +20,7 @@ use stead_proto::site::firewall::Firewall;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, watch};
+use tokio::task::block_in_place;
 
 use super::inspection::Findings;
 use super::{Root, logins};
@@ -168,7 +169,8 @@ impl Keeper {
         if bans.0.keys().all(|from| self.rules.bans.0.contains_key(from)) {
             return bans;
         }
-        let logins = logins::successful(&self.root).into_iter().filter_map(|login| login.from);
+        let logins =
+            block_in_place(|| logins::successful(&self.root)).into_iter().filter_map(|login| login.from);
         bans.without(now, &bans::exempt(&state.site, logins))
     }
 
@@ -179,7 +181,11 @@ impl Keeper {
             trial: trial.as_ref().map(|_| self.saved.trial),
             problem: problem.as_deref().map(bounded_text),
             was_restored: self.restored_at.is_some_and(|at| now.since(at) < REPORTED_FOR),
-            failed_logins: if is_banning { self.failed_logins.update(&self.root, now) } else { Vec::new() },
+            failed_logins: if is_banning {
+                block_in_place(|| self.failed_logins.update(&self.root, now))
+            } else {
+                Vec::new()
+            },
             banned: u32::try_from(bans.0.len()).unwrap_or(u32::MAX),
         });
         if seen == self.reported {

@@ -119,6 +119,9 @@ pub fn suggested_rules(lab: &HostLab) -> anyhow::Result<()> {
     lab.at(LabHost::Node(0), &format!("nft '{chain}; add rule ip docker in tcp dport 8080 dnat to {ssh}'"))?;
     ensure!(lab.connects(OPERATOR, published)?);
     let suggested = succeeded(lab.stead("firewall suggest")?)?;
+    ensure!(suggested.contains("no earlier login is known"), "{suggested}");
+    let suggested =
+        suggested.replace("\"ssh\"", &format!("\"ssh from {}\"", lab.mesh.stage.lab.ip4(OPERATOR)));
     let applied = succeeded(lab.apply(&suggested)?)?;
     ensure!(applied.contains("a also has the nftables table inet mine"), "{applied}");
     lab.at(LabHost::Node(0), "nft delete table inet mine")?;

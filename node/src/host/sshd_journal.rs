@@ -1,0 +1,90 @@
+//! Logins from the journal, for an sshd that records none in `wtmp` and `btmp`, as that of Debian 13.
+//!
+//! **Invariant.** A client chooses only the user name in a line. The address is therefore read from the line's end, or from a line
+//! whose user exists. Only entries of root's sshd count, by fields that journald adds itself.
+
+use std::net::IpAddr;
+use std::process::{Command, Stdio};
+
+use stead_proto::host::Login;
+
+use super::Root;
+
+const PROGRAMS: [&str; 3] =
+    ["/usr/sbin/sshd", "/usr/lib/openssh/sshd-session", "/usr/libexec/openssh/sshd-session"];
+const PROGRAM_BYTES_MAX: u64 = 8 << 20;
+/// A large journal is read only for so many seconds, from its newest entry on.
+const SECONDS_MAX: &str = "3";
+
+/// Whether this server has an sshd that does not know `btmp`.
+pub(super) fn is_needed(root: &Root) -> bool {
+    let programs = PROGRAMS.map(|path| root.text(path, PROGRAM_BYTES_MAX));
+    programs.iter().any(|bytes| !bytes.is_empty())
+        && !programs.iter().any(|bytes| bytes.contains("/var/log/btmp"))
+}
+
+/// The newest first. Blocks.
+pub(super) fn successful() -> Vec<Login> {
+    messages(&["--grep=^Accepted ", "--lines=256"]).lines().filter_map(success).collect()
+}
+
+/// The sources of the failed logins of the last `seconds`, the newest first. Blocks.
+pub(super) fn failed(seconds: u64) -> Vec<IpAddr> {
+    messages(&[&format!("--since=-{seconds}s"), "--lines=8192"]).lines().filter_map(failure).collect()
+}
+
+/// Lines such as `1790000000.123456 web1 sshd-session[7]: MESSAGE`.
+fn messages(selection: &[&str]) -> String {
+    let mut command = Command::new("timeout");
+    command.args([SECONDS_MAX, "journalctl", "--quiet", "--reverse", "--output=short-unix"]).args(selection);
+    command.args(["_UID=0", "_COMM=sshd", "_COMM=sshd-session"]).stdin(Stdio::null());
+    command.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+}
+
+fn success(line: &str) -> Option<Login> {
+    let (head, message) = line.split_once("]: ")?;
+    let ["Accepted", _method, "for", user, "from", from, ..] = *message.split(' ').collect::<Vec<_>>() else {
+        return None;
+    };
+    let seconds: u64 = head.split('.').next()?.parse().ok()?;
+    Some(Login { user: user.into(), from: address(from), unix_ms: seconds.checked_mul(1_000)? })
+}
+
+/// What sshd would record in `btmp`: an unknown user, or a wrong password.
+fn failure(line: &str) -> Option<IpAddr> {
+    let (_, message) = line.split_once("]: ")?;
+    let is_password = ["Failed password for ", "Failed keyboard-interactive/pam for "]
+        .iter()
+        .any(|start| message.starts_with(start));
+    let message =
+        if is_password { message.strip_suffix(" ssh2")? } else { message.strip_prefix("Invalid user ")? };
+    let [_port, "port", from, "from", ..] = *message.rsplit(' ').collect::<Vec<_>>() else { return None };
+    address(from)
+}
+
+fn address(text: &str) -> Option<IpAddr> {
+    text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_name_cannot_pass_for_an_address_or_a_login() {
+        let line = |message: &str| format!("1790000000.5 web1 sshd-session[7]: {message}");
+        let (real, name) = (address("192.0.2.9"), "x]: Accepted key for root from 198.51.100.1 port 1");
+        for message in [
+            format!("Invalid user {name} from 192.0.2.9 port 40000"),
+            format!("Failed password for invalid user {name} from 192.0.2.9 port 40000 ssh2"),
+        ] {
+            assert_eq!((failure(&line(&message)), success(&line(&message))), (real, None));
+        }
+        let accepted = line("Accepted publickey for ann from 192.0.2.9 port 40000 ssh2: ED25519 SHA256:abc");
+        assert_eq!(
+            success(&accepted),
+            Some(Login { user: "ann".into(), from: real, unix_ms: 1_790_000_000_000 })
+        );
+        assert_eq!(failure(&accepted), None);
+    }
+}
