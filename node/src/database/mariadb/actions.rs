@@ -267,7 +267,8 @@ impl MariaDb {
         ]);
         command.env("NEW", &new).env("PRIMARY", self.primary_arguments()).env("PASSWORD", &*self.password);
         command.env("RELEASE", self.platform.trim_start_matches(dialect.name).trim());
-        program::run(command, "", COPY_SILENCE_MAX, |percent| inputs.report(percent)).await?;
+        let copied = program::run(command, "", COPY_SILENCE_MAX, |percent| inputs.report(percent)).await;
+        copied.map_err(|error| Error::Refused(format!("{}{error}", super::apparmor::advice())))?;
         self.write_marker(&new, &inputs.record).await?;
         // Somebody may have started it meanwhile.
         self.stop().await?;

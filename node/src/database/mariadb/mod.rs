@@ -3,6 +3,7 @@
 //! The agent uses the account `mysql@localhost` over the Unix socket. Replication is semi-synchronous, by GTID.
 
 mod actions;
+mod apparmor;
 mod catch_up;
 mod dialect;
 mod directory;

@@ -1,12 +1,14 @@
 //! Shell scripts that run as the database's user.
+//!
+//! `sync` gets `-d`, because that of uutils would otherwise flush every file system.
 
 /// Writes `$TEXT` into `$DATA`.
 pub(super) const MARK: &str = r#"
 cd "$DATA"
 echo "$TEXT" > stead.epoch.new
-sync stead.epoch.new
+sync -d stead.epoch.new
 mv stead.epoch.new stead.epoch
-sync ."#;
+sync -d ."#;
 
 /// With a dialect's part between them, these load a dump of the primary into the empty directory `$NEW`, by a server
 /// of its own. That part fills the directory, and may add to the variables. `$PRIMARY` has a client's arguments. A dump

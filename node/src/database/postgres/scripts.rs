@@ -4,6 +4,8 @@
 //!
 //! **Invariant.** One runs at a time, even if an earlier agent has left one behind. Data is replaced only by a
 //! complete copy, and `$SIDE/damaged` exists whenever an interruption would leave the directory unusable.
+//!
+//! `sync` gets `-d`, because that of uutils would otherwise flush every file system.
 
 /// Takes the lock, and runs the script in `$0`.
 pub(super) const LOCKED: &str = r#"
@@ -15,16 +17,16 @@ exec flock --verbose --timeout 1 --close "$SIDE/lock" sh -ec "$0""#;
 pub(super) const STORE_PASSWORD: &str =
     r#"cat > "$SIDE/password.new"; mv "$SIDE/password.new" "$SIDE/password""#;
 
-pub(super) const START_READ_ONLY: &str = r#"touch "$DATA/standby.signal"; sync "$DATA""#;
+pub(super) const START_READ_ONLY: &str = r#"touch "$DATA/standby.signal"; sync -d "$DATA""#;
 
 /// The signal file comes first: without it, a copy with a foreign marker looks as if it was promoted by hand.
 pub(super) const MARK: &str = r#"
 cd "$DATA"
 touch standby.signal
 echo "$TEXT" > stead.epoch.new
-sync stead.epoch.new
+sync -d stead.epoch.new
 mv stead.epoch.new stead.epoch
-sync ."#;
+sync -d ."#;
 
 pub(super) const START: &str = r#"
 pg_ctl start --silent --pgdata "$DATA" --log "$SIDE/log" --timeout 2 < /dev/null > /dev/null 2>&1 ||
@@ -36,13 +38,13 @@ pub(super) const LOG_IN: &str = r#"psql -XwqAt --dbname "$TEXT dbname=postgres" 
 /// Both of the following take the primary's settings along, so they append this server's from the standard input.
 pub(super) const REWIND: &str = r#"
 touch "$SIDE/damaged"
-sync "$SIDE"
+sync -d "$SIDE"
 pg_rewind --no-ensure-shutdown --target-pgdata "$DATA" --source-server "$TEXT dbname=postgres" < /dev/null
 cat >> "$DATA/postgresql.auto.conf"
 touch "$DATA/standby.signal"
-sync "$DATA/postgresql.auto.conf" "$DATA"
+sync -d "$DATA/postgresql.auto.conf" "$DATA"
 rm "$SIDE/damaged"
-sync "$SIDE""#;
+sync -d "$SIDE""#;
 
 /// `$KEEP` is not empty if the old data must be kept.
 pub(super) const COPY: &str = r#"
@@ -52,16 +54,16 @@ trap 'rm -rf new' EXIT
 pg_basebackup --no-password --dbname "$TEXT" --slot "$ROLE" --pgdata new --checkpoint fast --progress --no-manifest < /dev/null
 cat >> new/postgresql.auto.conf
 touch new/standby.signal
-sync new/postgresql.auto.conf new
+sync -d new/postgresql.auto.conf new
 old=old
 [ -z "$KEEP" ] || old=replaced-$(date -u +%Y%m%dT%H%M%SZ)
 [ ! -e "$DATA" ] || mv -T "$DATA" "$old"
 mv -T new "$DATA"
-sync . "$DATA/.."
+sync -d . "$DATA/.."
 rm -rf damaged old
-sync ."#;
+sync -d ."#;
 
-pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password"; sync "$DATA""#;
+pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password"; sync -d "$DATA""#;
 
 /// This and the next print `$TEXT` and a tar archive. They change nothing, and take no lock.
 pub(super) const PRINT_BASE: &str = r#"

@@ -4,6 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::host::Root;
+
 /// Files and directories whose change may let somebody log in. `ARCH` is the multiarch directory.
 const ACCESS: [&str; 5] = [
     "/etc/ld.so.preload",
@@ -57,11 +59,13 @@ pub(super) struct Places {
 }
 
 impl Places {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(root: &Root) -> Self {
         let multiarch = format!("{}-linux-gnu", std::env::consts::ARCH);
         let access = ACCESS.map(|path| PathBuf::from(path.replace("ARCH", &multiarch))).to_vec();
         let others = OTHERS.iter().flat_map(|line| line.split(' ')).map(PathBuf::from);
-        Self { all: others.chain(access.clone()).collect(), access }
+        // Alma and Rocky keep users' cron jobs directly in the directory in which Debian also has those of at(1).
+        let cron = root.join("/etc/redhat-release").exists().then(|| "/var/spool/cron".into());
+        Self { all: others.chain(cron).chain(access.clone()).collect(), access }
     }
 
     pub(super) fn contains(&self, path: &Path) -> bool {

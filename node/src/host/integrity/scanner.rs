@@ -40,7 +40,7 @@ pub(super) struct Scanner {
 
 impl Scanner {
     pub(super) fn new(root: Root) -> Self {
-        let (files, places, packages) = (Files::new(root), Places::new(), Packages::default());
+        let (places, files, packages) = (Places::new(&root), Files::new(root), Packages::default());
         Self {
             files,
             places,
@@ -192,10 +192,14 @@ impl Scanner {
     }
 }
 
-/// The loaded modules that are not part of the kernel's source, or not signed. The kernel marks them `(O)` and `(E)`.
+/// The loaded modules that are not part of the kernel's source, or not signed. The kernel marks them `(O)` and `(E)`. A signed live
+/// patch, `(OK)`, comes from the distribution.
 fn foreign_modules(modules: &str) -> impl Iterator<Item = &str> {
-    let is_foreign =
-        |line: &&str| line.rsplit_once('(').is_some_and(|(_, taints)| taints.contains(['O', 'E']));
+    let is_foreign = |line: &&str| {
+        line.rsplit_once('(').is_some_and(|(_, taints)| {
+            taints.contains('E') || (taints.contains('O') && !taints.contains('K'))
+        })
+    };
     modules.lines().filter(is_foreign).filter_map(|line| line.split(' ').next())
 }
 
