@@ -113,6 +113,25 @@ fn deleting_a_challenge_keeps_that_of_another_server() {
 
 #[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
 #[test]
+fn a_wildcard_alias_is_not_taken_for_one_of_the_challenge_or_the_mark() {
+    with_each_primary(
+        "* IN CNAME target\ntarget IN TXT other\n_acme-challenge.target IN CNAME elsewhere\n",
+        |kind, dns, _| {
+            let (servers, challenge) =
+                (NameServers::find(dns).unwrap(), Challenge::new(&dns.zone, "a".into()));
+            let visible = || challenge.visibility(&servers).unwrap().pop().unwrap().1;
+            assert_eq!(visible(), Some(false), "{kind:?}");
+            challenge.change(dns, TextChange::Add).unwrap();
+            assert_eq!(visible(), Some(true), "{kind:?}");
+            assert!(open(dns, &dns.zone).unwrap().read().unwrap().marks.is_empty(), "{kind:?}");
+            let delegated = Challenge::new(&format!("target.{}", dns.zone), "a".into()).visibility(&servers);
+            assert!(delegated.unwrap_err().contains("delete that CNAME"), "{kind:?}");
+        },
+    );
+}
+
+#[needs(root, "ip", "named", "knotd", "pdns_server", "sqlite3")]
+#[test]
 fn a_failed_update_is_reported_with_its_cause() {
     with_each_primary("alias IN CNAME www\n", |kind, dns, directory| {
         let tried = |dns: &Dns, host: &str| {

@@ -121,18 +121,31 @@ impl NameServers {
         Ok(None)
     }
 
-    /// The TXT records of `host` at each server that answers. Fails if the name is an alias.
+    /// The TXT records of `host` at each server that answers. Fails if the name is an alias, unless by a wildcard.
     pub(super) fn texts(&self, host: &str) -> Result<BTreeMap<String, Option<BTreeSet<String>>>, String> {
-        let question = wire::question(&wire::host(host)?, Rtype::TXT, false);
-        let ask =
-            |address: &IpAddr| wire::ask(SocketAddr::new(*address, wire::PORT), &question, TIMEOUT).ok();
+        let name = wire::host(host)?;
+        // A wildcard answers for this sibling as it does for a name that has no record yet.
+        let absent =
+            wire::host(&format!("_stead-absent.{}", host.split_once('.').map_or("", |(_, parent)| parent)))?;
         let mut texts = BTreeMap::new();
         for (server, addresses) in &self.0 {
-            let reply = addresses.iter().find_map(ask);
-            if let Some(other) = reply.as_ref().and_then(wire::alias) {
-                return Err(format!("{host} is an alias for {other}: delete that CNAME record"));
-            }
-            texts.insert(server.clone(), reply.and_then(|reply| wire::texts(&reply).ok()));
+            let ask = |name: &Host| {
+                let question = wire::question(name, Rtype::TXT, false);
+                addresses.iter().find_map(|address| {
+                    wire::ask(SocketAddr::new(*address, wire::PORT), &question, TIMEOUT).ok()
+                })
+            };
+            let reply = ask(&name);
+            let found = match reply.as_ref().and_then(wire::alias) {
+                None => reply.and_then(|reply| wire::texts(&reply).ok()),
+                Some(other) => match ask(&absent) {
+                    Some(reply) if wire::alias(&reply).as_ref() != Some(&other) => {
+                        return Err(format!("{host} is an alias for {other}: delete that CNAME record"));
+                    }
+                    reply => reply.map(|_| BTreeSet::new()),
+                },
+            };
+            texts.insert(server.clone(), found);
         }
         Ok(texts)
     }

@@ -216,12 +216,15 @@ impl Service for Rfc2136 {
         let replies = self.query_tcp(&questions)?;
         let transient = |why: String| Failure::Transient(format!("the name server {}: {why}", self.name));
         let mut records = Records::default();
-        for reply in &replies {
+        for (reply, (_, kind)) in replies.iter().zip(self.places()) {
             if !reply.header().aa() {
                 return Err(self.refused(&format!("does not serve the zone {}", self.zone)));
             }
-            if let Some(other) = wire::alias(reply) {
-                return Err(super::cname_error(&self.host.to_string(), &other));
+            match wire::alias(reply) {
+                // A wildcard answers for the mark until that is written.
+                Some(_) if kind == Rtype::TXT => continue,
+                Some(other) => return Err(super::cname_error(&self.host.to_string(), &other)),
+                None => {}
             }
             let (addresses, ttl_s) = wire::addresses(reply).map_err(transient)?;
             records.addresses.extend(addresses);
