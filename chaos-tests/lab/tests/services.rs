@@ -421,7 +421,7 @@ fn a_reserved_ip_of_vultr_moves_between_servers() {
         (1..=2).for_each(|last| account.add_instance(address(last)));
         account.add_reserved_ip(FLOATING);
     });
-    moves_address("vultr", &provider, 2, |account| account.routed_to(FLOATING));
+    moves_address("vultr", &provider, 3, |account| account.routed_to(FLOATING));
     // The address leaves its former server a while after the answer.
     provider.with(|account| account.slowness = 1);
     let mut second = floating("vultr", &provider, 2).unwrap();

@@ -9,9 +9,10 @@ use std::net::IpAddr;
 use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
 use stead_proto::site::rebuild::{Account, ServerTemplate};
-use ureq::http::Method;
+use ureq::http::{Method, StatusCode};
 
 use crate::api::{Api, Failure, items, text};
+use crate::aws::encoded;
 use crate::{hetzner, vultr};
 
 const PAGES_MAX: u32 = 20;
@@ -68,6 +69,45 @@ pub fn create(template: &ServerTemplate, name: &str, user_data: &str) -> Result<
     api.checked(api.send(Method::POST, provider.collection().0, Some(&body))?).map(drop)
 }
 
+/// Fails if the provider does not offer something that an order names. It only reads. Blocks.
+pub fn check(template: &ServerTemplate) -> Result<(), Failure> {
+    let (provider, api) = open(&template.account)?;
+    let ServerTemplate { account, region, size, image, ssh_keys } = template;
+    let missing =
+        |what: String| Err(Failure::Refused(format!("{} has no {what}: correct [rebuild]", account.service)));
+    if matches!(provider, Provider::DigitalOcean) && ssh_keys.is_empty() {
+        return Err(Failure::Refused(
+            "add `ssh_keys` to [rebuild]: without one, DigitalOcean expires root's password".into(),
+        ));
+    }
+    if !provider.has_image(&api, image)? {
+        return missing(format!("image {image}"));
+    }
+    if !provider.has_size(&api, size, region)? {
+        return missing(format!("size {size} in the region {region}"));
+    }
+    for key in ssh_keys {
+        if !provider.has_key(&api, key)? {
+            return missing(format!("SSH key {key}"));
+        }
+    }
+    Ok(())
+}
+
+/// `None` if there is no such thing.
+fn look_up(api: &Api, path: &str) -> Result<Option<Value>, Failure> {
+    let answer = api.get(path)?;
+    if answer.status == StatusCode::NOT_FOUND { Ok(None) } else { api.checked(answer).map(Some) }
+}
+
+/// Hetzner finds a thing by its ID in the path, and by its name in the query.
+fn is_at_hetzner(api: &Api, list: &str, name: &str) -> Result<bool, Failure> {
+    if name.parse::<u64>().is_ok() {
+        return Ok(look_up(api, &format!("/{list}/{name}"))?.is_some());
+    }
+    Ok(items(&api.read(&format!("/{list}?name={}", encoded(name)))?, &format!("/{list}")).next().is_some())
+}
+
 fn open(account: &Account) -> Result<(Provider, Api), Failure> {
     let (provider, name, url) = match account.service.as_str() {
         "digitalocean" => (Provider::DigitalOcean, "DigitalOcean", crate::floating::DIGITALOCEAN_URL),
@@ -85,6 +125,44 @@ impl Provider {
             Self::DigitalOcean => ("/v2/droplets", "droplets"),
             Self::Hetzner => ("/servers", "servers"),
             Self::Vultr => ("/instances", "instances"),
+        }
+    }
+
+    fn has_image(self, api: &Api, image: &str) -> Result<bool, Failure> {
+        let exists = |list: &str| Ok(look_up(api, &format!("{list}/{}", encoded(image)))?.is_some());
+        match (self, image.parse::<u64>()) {
+            (Self::DigitalOcean, _) => exists("/v2/images"),
+            (Self::Hetzner, _) => is_at_hetzner(api, "images", image),
+            (Self::Vultr, Err(_)) => exists("/snapshots"),
+            (Self::Vultr, Ok(id)) => {
+                Ok(items(&api.read("/os?per_page=500")?, "/os").any(|os| os.get("id") == Some(&json!(id))))
+            }
+        }
+    }
+
+    fn has_size(self, api: &Api, size: &str, region: &str) -> Result<bool, Failure> {
+        match self {
+            Self::DigitalOcean => {
+                let is_there = |listed: &Value| {
+                    text(listed, "/slug") == Some(region) && items(listed, "/sizes").any(|it| it == size)
+                };
+                Ok(items(&api.read("/v2/regions?per_page=200")?, "/regions").any(is_there))
+            }
+            Self::Hetzner => {
+                Ok(is_at_hetzner(api, "server_types", size)? && is_at_hetzner(api, "locations", region)?)
+            }
+            Self::Vultr => {
+                let offer = look_up(api, &format!("/regions/{}/availability", encoded(region)))?;
+                Ok(offer.is_some_and(|offer| items(&offer, "/available_plans").any(|plan| plan == size)))
+            }
+        }
+    }
+
+    fn has_key(self, api: &Api, key: &str) -> Result<bool, Failure> {
+        match self {
+            Self::DigitalOcean => Ok(look_up(api, &format!("/v2/account/keys/{}", encoded(key)))?.is_some()),
+            Self::Hetzner => is_at_hetzner(api, "ssh_keys", key),
+            Self::Vultr => Ok(look_up(api, &format!("/ssh-keys/{}", encoded(key)))?.is_some()),
         }
     }
 

@@ -67,6 +67,15 @@ fn secret_files(state: &State, me: NodeId) -> Vec<SecretFile> {
             file.problem = servers::list(&account).err().map(|failure| failure.to_string());
         }
     }
+    for template in
+        state.site.rebuild.iter().filter(|_| state.builder() == Some(me)).flat_map(|it| it.templates())
+    {
+        if let Some(file) =
+            files.get_mut(template.account.token_file.as_str()).filter(|it| it.problem.is_none())
+        {
+            file.problem = servers::check(template).err().map(|failure| failure.to_string());
+        }
+    }
     let of_endpoints = state.site.endpoints.values().filter_map(|spec| Some(spec.domain()?.0));
     let services = of_endpoints.chain(state.site.certificates.values().map(|spec| &spec.dns));
     for service in services.filter(|service| service.service == "cloudflare") {
@@ -131,8 +140,13 @@ fn read(path: &str) -> SecretFile {
 }
 
 fn expiry_at_cloudflare(url: Option<&str>, token_file: &str) -> Result<Option<u64>, Failure> {
-    let answer =
-        Api::open("Cloudflare", dns::CLOUDFLARE_URL, url, token_file)?.read("/user/tokens/verify")?;
+    let api = Api::open("Cloudflare", dns::CLOUDFLARE_URL, url, token_file)?;
+    // The token may belong to an account instead of a user.
+    let answer = api.read("/user/tokens/verify").or_else(|failure| {
+        let zones = api.read("/zones")?;
+        let account = api::text(&zones, "/result/0/account/id").ok_or(failure)?;
+        api.read(&format!("/accounts/{account}/tokens/verify"))
+    })?;
     Ok(api::text(&answer, "/result/expires_on").and_then(unix_ms))
 }
 

@@ -78,8 +78,13 @@ impl RebuildPolicy {
 
     /// The accounts for which the builder needs a token. One may occur several times.
     pub fn accounts(&self) -> impl Iterator<Item = &Account> {
+        self.templates().map(|template| &template.account)
+    }
+
+    /// What the builder would order.
+    pub fn templates(&self) -> impl Iterator<Item = &ServerTemplate> {
         [&self.source].into_iter().chain(self.sources.values()).filter_map(|source| match source {
-            ServerSource::Provider(template) => Some(&template.account),
+            ServerSource::Provider(template) => Some(template),
             ServerSource::Exec(_) => None,
         })
     }

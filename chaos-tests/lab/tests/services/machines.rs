@@ -4,7 +4,7 @@ use stead_lab::providers::{
     DigitalOcean, Fault, Hetzner, Provider, ProviderApi, READER, Rentals, TOKEN, Vultr,
 };
 use stead_node::floating::Failure;
-use stead_node::servers::{create, list};
+use stead_node::servers::{check, create, list};
 use stead_proto::site::rebuild::{Account, ServerTemplate};
 
 use crate::access;
@@ -49,5 +49,39 @@ fn each_provider_creates_one_machine_for_each_name_and_shows_its_locks() {
         rents::<Hetzner>("hetzner", image, |project| &mut project.rentals);
         rents::<DigitalOcean>("digitalocean", image, |team| &mut team.rentals);
         rents::<Vultr>("vultr", image, |account| &mut account.rentals);
+    }
+}
+
+/// The stored specifications lack these paths, so the answers follow the providers' own clients.
+#[test]
+fn an_order_is_checked_without_renting_anything() {
+    let (none, some) = ((404, "{}"), (200, "{}"));
+    let regions = (200, r#"{"regions": [{"slug": "fra1", "sizes": ["small"]}]}"#);
+    let hetzner = (200, r#"{"images": [{}], "server_types": [{}], "locations": [{}], "ssh_keys": [{}]}"#);
+    let vultr = (200, r#"{"available_plans": ["small"]}"#);
+    for (service, answers, wrong) in [
+        ("digitalocean", vec![none], Some("no image debian-13")),
+        ("digitalocean", vec![some, (200, r#"{"regions": []}"#)], Some("no size small in the region fra1")),
+        ("digitalocean", vec![some, regions, none], Some("no SSH key my laptop")),
+        ("digitalocean", vec![some, regions, some], None),
+        ("hetzner", vec![(200, r#"{"images": []}"#)], Some("no image debian-13")),
+        ("hetzner", vec![hetzner; 4], None),
+        ("vultr", vec![some, none], Some("no size small")),
+        ("vultr", vec![some, vultr, some], None),
+    ] {
+        let provider = Provider::start(Hetzner::default()).unwrap();
+        provider.fail(answers.iter().map(|(status, body)| Fault::Says(*status, (*body).into())));
+        let (dns, _directory) = access(service, &provider, TOKEN);
+        let account = Account { service: dns.service, token_file: dns.token_file, server: dns.server };
+        let (region, size, image) = ("fra1".into(), "small".into(), "debian-13".into());
+        let checked =
+            check(&ServerTemplate { account, region, size, image, ssh_keys: vec!["my laptop".into()] });
+        match (checked, wrong) {
+            (Err(failure), Some(wrong)) => {
+                assert!(failure.to_string().contains(wrong), "{service}: {failure}")
+            }
+            (checked, wrong) => assert!(checked.is_ok() && wrong.is_none(), "{service}: {checked:?}"),
+        }
+        assert!(provider.calls().iter().all(|call| call.method == "GET"));
     }
 }

@@ -55,7 +55,7 @@ fn template(table: &Table<'_>) -> Option<ServerTemplate> {
     let (service, token_file) =
         (required("service", "\"hetzner\""), required("token_file", "\"/etc/stead/rebuild.token\""));
     let (region, size) = (required("region", "\"fsn1\""), required("size", "\"cx23\""));
-    let image = required("image", "\"debian-12\"");
+    let image = required("image", "\"debian-13\"");
     let server = table.get("server").and_then(|value| url(&value));
     let ssh_keys = table.get("ssh_keys").and_then(|value| value.list("[\"laptop\"]")).unwrap_or_default();
     let ssh_keys = ssh_keys.iter().filter_map(name_or_id).collect();

@@ -58,7 +58,10 @@ impl Provider for Vultr {
         };
         match self.attached_to()? {
             Some(instance) if instance == self.instance => return Ok(()),
-            Some(_) => drop(act("detach", None)?),
+            Some(_) => {
+                act("detach", None)?;
+                super::poll("Vultr", MOVE_TIMEOUT, || Ok(self.attached_to()?.is_none()))?;
+            }
             None => {}
         }
         act("attach", Some(&json!({ "instance_id": self.instance })))?;
@@ -75,9 +78,8 @@ impl Server {
     pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
         let api = Api::open("Vultr", URL, account.url, account.token_file)?;
         let is_here = |found: &Value| {
-            let mut ips =
-                items(found, "/v6_networks").chain([found]).filter_map(|holder| ip(holder, "main_ip"));
-            ips.any(|ip| own.contains(&ip))
+            let ips = items(found, "/v6_networks").chain([found]).filter_map(|holder| ip(holder, "main_ip"));
+            ips.chain(ip(found, "v6_main_ip")).any(|ip| own.contains(&ip))
         };
         Ok(find(&api, "/instances", "instances", is_here)?.map(|instance| Self { api, instance }))
     }

@@ -7,10 +7,16 @@ use serde_json::{Value, json};
 
 use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 
+const READS_PER_HOUR_MAX: u32 = 100;
+const MOVES_PER_HOUR_MAX: u32 = 50;
+
 #[derive(Clone, Debug, Default)]
 pub struct Robot {
     servers: Vec<IpAddr>,
     failover: Vec<(IpAddr, Option<IpAddr>)>,
+    /// Requests about failover IPs. No test lasts an hour, so they are never reset.
+    reads: u32,
+    moves: u32,
 }
 
 impl Robot {
@@ -48,6 +54,15 @@ impl ProviderApi for Robot {
         let parts = call.parts();
         let address = parts.get(1).and_then(|ip| ip.parse::<IpAddr>().ok());
         let known = address.filter(|address| self.failover.iter().any(|(ip, _)| ip == address));
+        let (count, most) = if call.writes() {
+            (&mut self.moves, MOVES_PER_HOUR_MAX)
+        } else {
+            (&mut self.reads, READS_PER_HOUR_MAX)
+        };
+        *count += u32::from(known.is_some());
+        if *count > most {
+            return Self::error(403, "RATE_LIMIT_EXCEEDED", "Rate limit exceeded");
+        }
         match (call.method.as_str(), parts.as_slice(), known) {
             ("GET", ["server"], _) => {
                 let server = |ip: &IpAddr| json!({ "server": { "server_ip": ip, "server_number": 321 } });
