@@ -4,6 +4,7 @@ pub mod absence;
 pub mod commands;
 pub mod cores;
 pub mod database;
+pub mod files;
 pub mod forged_raft;
 pub mod lease_search;
 pub mod mesh;

@@ -89,6 +89,8 @@ pub enum Step {
     Take(NodeId),
     /// Take that snapshot as the own one, and leave the application's file as it is.
     Follow(NodeId),
+    /// The application's file is gone, and the own snapshot takes its place.
+    Recover,
     /// The application has written on a server that does not hold the endpoint.
     Stray,
 }
@@ -116,8 +118,11 @@ impl Facts<'_> {
         if is_changed && !is_holder && newer.is_some() && self.changed_ms < HOLDER_KNOWN_MS {
             return Step::Wait;
         }
-        if let Some(peer) = newer.or(best.filter(|_| self.live == Live::Missing).map(|(peer, _)| *peer)) {
+        if let Some(peer) = newer {
             return Step::Take(peer);
+        }
+        if self.live == Live::Missing && self.own.is_some() {
+            return Step::Recover;
         }
         let may_publish = match self.own {
             _ if self.live != Live::Changed => false,
@@ -162,8 +167,7 @@ impl Version {
     pub fn lacks_changes_of(&self, own: Option<&Self>, live: Live) -> bool {
         let is_missing = |(node, at)| self.changes.get(node) < Some(at);
         match live {
-            Live::Missing => false,
-            Live::Same => own.is_some_and(|own| own.changes.iter().any(is_missing)),
+            Live::Missing | Live::Same => own.is_some_and(|own| own.changes.iter().any(is_missing)),
             Live::Changed => true,
         }
     }

@@ -136,6 +136,14 @@ impl LocalCopy {
         Ok(())
     }
 
+    /// Makes the application's file from the own snapshot, unless the application has made one meanwhile.
+    pub(super) fn recover(&mut self, runtime: &Runtime) -> io::Result<()> {
+        if self.database.file()?.is_none() {
+            self.database.replace(runtime, Beside::Snapshot)?;
+        }
+        self.look(runtime)
+    }
+
     /// Puts the own snapshot in the place of the changes. They are kept as `FILE.rejected`.
     pub(super) fn reject(&mut self, runtime: &Runtime) -> io::Result<()> {
         if let Some(changed) = &self.changed {
@@ -192,7 +200,6 @@ impl LocalCopy {
             return Ok(());
         }
         let current = match (&self.changed, &self.own) {
-            _ if self.live == Live::Missing => None,
             (Some(changed), _) => Some((changed, Beside::Changed)),
             (None, own) => own.as_ref().map(|(_, own)| (&**own, Beside::Snapshot)),
         };
@@ -211,7 +218,9 @@ impl LocalCopy {
             kept = Some(name);
         }
         drop(lock);
-        if differs && let Err(error) = self.database.replace(runtime, Beside::Fetched) {
+        if (differs || self.live == Live::Missing)
+            && let Err(error) = self.database.replace(runtime, Beside::Fetched)
+        {
             // A lock refuses it before anything is changed, and the next attempt keeps the database again.
             let _ = kept
                 .filter(|_| error.to_string().contains("locked"))

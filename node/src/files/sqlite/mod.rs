@@ -186,6 +186,7 @@ impl Copying<'_> {
             Step::Wait | Step::Stray => {}
             Step::Publish(version) => copy.publish(version.clone())?,
             Step::Take(peer) => copy.take(self.runtime, fetch(copy, *peer)?, self.origin)?,
+            Step::Recover => copy.recover(self.runtime)?,
             Step::Follow(peer) => copy.follow(fetch(copy, *peer)?)?,
         }
         if copy.live == Live::Same {
