@@ -4,6 +4,7 @@ use super::Mesh;
 use crate::backup::BackupSeen;
 use crate::files::FilesSeen;
 use crate::id::{Name, NodeId};
+use crate::site::files::FilesKind;
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
 
@@ -25,11 +26,19 @@ impl Mesh {
             .any(|(name, seen)| seen.is_held && self.state.files_servers(name).contains(&self.me))
     }
 
+    /// Whether a SQLite database in a server's report is not copied at all, so that its data may be of any age.
+    pub(crate) fn lacks_database(&self, files: &BTreeMap<Name, FilesSeen>) -> bool {
+        let is_sqlite =
+            |name| self.state.site.files.get(name).is_some_and(|spec| spec.kind != FilesKind::Directory);
+        files.iter().any(|(name, seen)| seen.files == 0 && seen.problem.is_some() && is_sqlite(name))
+    }
+
     /// Whether a peer's fresh report shows a good copy of everything of which this node holds a change, and no held change.
     pub(crate) fn reports_good_files(&self, now: Instant, node: NodeId) -> bool {
         let Some(report) = self.reports_at(now, node) else { return false };
         let has_copy = |name: &Name| report.files.get(name).is_some_and(|seen| seen.files > 0);
         report.files.values().all(|seen| !seen.is_held)
+            && !self.lacks_database(&report.files)
             && self.files_seen().iter().all(|(name, seen)| !seen.is_held || has_copy(name))
     }
 

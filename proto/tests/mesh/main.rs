@@ -17,6 +17,7 @@ mod equivocation;
 mod external_checks;
 mod faults;
 mod fences;
+mod files;
 mod forged;
 mod forwarding;
 mod full_disks;

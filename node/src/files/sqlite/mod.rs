@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use stead_proto::files::FilesSeen;
 use stead_proto::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
@@ -36,9 +36,14 @@ const CURRENT_FOR: Duration = Duration::from_secs(60);
 /// A fetch may take this long, and a second for each block.
 const FETCH_GRACE: Duration = Duration::from_secs(30);
 
-/// Gets the path of a database, and prints its snapshot as a tar archive with the database's name.
-pub(super) const ARCHIVE: &str =
-    r#"name=${0##*/}; tar --create --directory "${0%/*}" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
+/// How often the time of a snapshot that is still the latest is renewed.
+const TOUCH_EVERY: Duration = Duration::from_secs(60);
+
+/// Gets the path of a database, and prints its snapshot as a tar archive with the database's name. A backup of an outdated snapshot
+/// would pass for a current one.
+pub(super) const ARCHIVE: &str = r#"name=${0##*/}
+[ -z "$(find "${0%/*}/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
+tar --create --directory "${0%/*}" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
 
 /// What the peers are told.
 #[derive(Default)]
@@ -196,6 +201,14 @@ impl Copying<'_> {
         if all_answer && answers.values().all(|(version, _)| copy.version() >= version.as_ref()) {
             self.current_at = Some(Instant::now());
         }
+        let has_holders = holder
+            .and_then(|(holder, _)| answers.get(&holder))
+            .is_some_and(|(its, _)| copy.version() >= its.as_ref());
+        if let Some((_, own)) = copy.own.as_ref().filter(|_| is_holder || has_holders)
+            && !own.file.metadata()?.modified()?.elapsed().is_ok_and(|age| age < TOUCH_EVERY)
+        {
+            own.file.set_modified(SystemTime::now())?;
+        }
         if !is_holder && copy.live == Live::Same {
             self.origin = Origin::Stray;
         }
@@ -320,5 +333,26 @@ impl Copying<'_> {
             answer: self.brake.now.answer,
             ..FilesSeen::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outdated_snapshot_is_not_backed_up() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshot = std::fs::File::create(directory.path().join(".stead-shop.db.snapshot")).unwrap();
+        let archive = || {
+            std::process::Command::new("sh")
+                .args(["-c", ARCHIVE])
+                .arg(directory.path().join("shop.db"))
+                .output()
+                .unwrap()
+        };
+        assert!(archive().status.success());
+        snapshot.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
+        assert!(!archive().status.success());
     }
 }

@@ -211,7 +211,11 @@ impl Mesh {
             && self.passed_conflict_probe(name, spec);
         if !may || !gate_fits || !able {
             Readiness::Never
-        } else if self.is_ready(spec) && !self.is_unable_to_route(name) && !self.has_bad_data() {
+        } else if self.is_ready(spec)
+            && !self.is_unable_to_route(name)
+            && !self.has_bad_data()
+            && !self.lacks_database(&self.files)
+        {
             Readiness::Ready
         } else {
             Readiness::Reluctant
