@@ -15,6 +15,22 @@ use stead_proto::limits;
 const FREE_BYTES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_BYTES_MIN };
 const FREE_INODES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_INODES_MIN };
 
+/// An error of the file system in words, with the remedy if there is a usual one.
+pub(crate) fn explain(error: &io::Error) -> String {
+    use rustix::io::Errno;
+    let remedy = match Errno::from_io_error(error) {
+        Some(Errno::NOSPC | Errno::DQUOT) => ". Free some space on that disk",
+        Some(Errno::ROFS) => {
+            ". Add the directory to ReadWritePaths with `systemctl edit stead`, or check the disk"
+        }
+        Some(Errno::ACCESS | Errno::PERM) => ". Check the owner and the mode, also of the directories above",
+        Some(Errno::IO) => ". The disk may be failing: see `journalctl -k`",
+        Some(_) | None => "",
+    };
+    let text = error.to_string();
+    format!("{}{remedy}", text.split(" (os error").next().unwrap_or_default())
+}
+
 /// What tells that a file has changed, without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {

@@ -27,6 +27,7 @@ pub mod outside;
 mod process_group;
 mod providers;
 mod seccomp;
+mod secret_file;
 pub mod service;
 pub mod status_page;
 pub mod storage;

@@ -20,7 +20,7 @@ use crate::transport::TransportError;
 pub enum AgentError {
     #[error("cannot start threads: {0}")]
     Threads(#[source] io::Error),
-    #[error("{path}: {source}")]
+    #[error("{path}: {}", crate::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("{path}: invalid genesis file: {source}. Copy it again from where `stead init` wrote it")]
     Genesis { path: PathBuf, source: GenesisError },

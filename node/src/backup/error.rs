@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot run {program}: {source}. Is it installed?")]
+    #[error("cannot run {program}: {}. Is it installed?", crate::disk::explain(source))]
     Spawn { program: String, source: io::Error },
     /// What a program printed, or a peer answered.
     #[error("{0}")]
     Refused(String),
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), crate::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("{} must be readable only by its owner: run `chmod 600` on it", .0.display())]
     OpenSecret(PathBuf),

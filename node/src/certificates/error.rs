@@ -23,7 +23,7 @@ pub(super) enum Error {
     Malformed(&'static str),
     #[error("cannot publish the DNS challenge: {0}")]
     Dns(String),
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), crate::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("the group {0} is not in /etc/group: create it, or write its number")]
     Group(String),

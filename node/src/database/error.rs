@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot run {program}: {source}. Is the database installed there?")]
+    #[error("cannot run {program}: {}. Is the database installed there?", crate::disk::explain(source))]
     Spawn { program: String, source: io::Error },
     /// What a program of the database printed.
     #[error("{0}")]
     Refused(String),
     #[error("no answer in time")]
     Timeout,
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), crate::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("{} must exist and belong to PostgreSQL's user, because new copies are made there", .0.display())]
     Parent(PathBuf),

@@ -66,7 +66,7 @@ impl Follower {
             let taken = replica.take(&path, &entry, read);
             self.failure.take_if(|(failed, _)| *failed == path && taken.is_ok());
             if let Err(error) = &taken {
-                self.failure.get_or_insert_with(|| (path.clone(), error.to_string()));
+                self.failure.get_or_insert_with(|| (path.clone(), crate::disk::explain(error)));
             }
             match taken {
                 Ok(true) => self.has_progress = true,

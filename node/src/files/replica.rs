@@ -22,7 +22,7 @@ use super::messages::{Answer, CHUNK_BYTES, Cursor, Question};
 use super::trash::Trash;
 use super::tree::{Partial, Tree, modified_unix_ms};
 use crate::clock;
-use crate::disk::{Stamp, ensure_room};
+use crate::disk::{Stamp, ensure_room, explain};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
@@ -271,14 +271,14 @@ impl Replica {
                 }
                 Ok(Found::File(now, stamp)) => self.record(&path, Some(now), stamp, clock::unix_ms()),
                 Ok(Found::Nothing) => {}
-                Err(error) => scan.failure = scan.failure.or(Some(format!("{path}: {error}"))),
+                Err(error) => scan.failure = scan.failure.or(Some(format!("{path}: {}", explain(&error)))),
             }
         }
         let losses = self.judge(&lost, braking);
         if losses == Losses::PassOn {
             for path in std::mem::take(&mut lost).into_keys() {
                 if let Err(error) = self.refresh(tree, &path) {
-                    scan.failure = scan.failure.or(Some(format!("{path}: {error}")));
+                    scan.failure = scan.failure.or(Some(format!("{path}: {}", explain(&error))));
                 }
             }
         }
@@ -397,7 +397,7 @@ fn unwritable_text(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
         return "is read-only for the agent. Add it to ReadWritePaths with `systemctl edit stead`".into();
     }
-    format!("cannot be written: {error}")
+    format!("cannot be written: {}", explain(error))
 }
 
 /// Whether the name without its ending is that of a database.

@@ -65,7 +65,7 @@ impl Tree {
                     _ if is_absent(&error) => {
                         "is not a directory, or has a link in its path. Write the real path".into()
                     }
-                    _ => format!("cannot be opened: {error}"),
+                    _ => format!("cannot be opened: {}", crate::disk::explain(&error)),
                 },
             )?;
         if found.uid() == 0 {

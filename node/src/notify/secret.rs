@@ -1,8 +1,5 @@
 //! Reads secret URLs and passwords.
 
-use std::fs::File;
-use std::io::Read as _;
-
 use stead_proto::limits::NOTIFY_TEXT_BYTES_MAX;
 use stead_proto::notify::Secret;
 use zeroize::Zeroizing;
@@ -16,10 +13,7 @@ pub(super) fn read(secret: &Secret) -> Result<Zeroizing<String>, String> {
         Secret::Here(text) => return Ok(Zeroizing::new(text.clone())),
         Secret::File(path) => path,
     };
-    let mut text = Zeroizing::new(String::new());
-    let most = u64::try_from(NOTIFY_TEXT_BYTES_MAX).unwrap_or(u64::MAX) + 2;
-    let file = File::open(path).map_err(|error| format!("{path}: {error}"))?;
-    file.take(most).read_to_string(&mut text).map_err(|error| format!("{path}: {error}"))?;
+    let text = crate::secret_file::read(path)?;
     let line = text.lines().next().map(str::trim).unwrap_or_default();
     if line.is_empty() || line.len() > NOTIFY_TEXT_BYTES_MAX || line.chars().any(char::is_control) {
         return Err(format!("{path}: write 1 to {NOTIFY_TEXT_BYTES_MAX} bytes into its first line"));
@@ -36,7 +30,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("hook");
         let secret = Secret::File(path.display().to_string());
-        assert!(read(&secret).unwrap_err().contains("No such file"));
+        assert!(read(&secret).unwrap_err().contains("does not exist"));
         std::fs::write(&path, " https://hooks.example.org/T0 \nnotes\n").unwrap();
         assert_eq!(*read(&secret).unwrap(), "https://hooks.example.org/T0");
         std::fs::write(&path, format!("{}\n", "s3cret".repeat(200))).unwrap();

@@ -3,7 +3,6 @@
 //! **Invariant.** Every call has a deadline and a response size limit, and no error contains the token. A
 //! response that is not JSON is an error, so a proxy's error page is never read as an empty list.
 
-use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -230,8 +229,8 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// The first non-empty line of a file, without byte order mark or surrounding whitespace.
 pub(crate) fn token(path: &str) -> Result<Zeroizing<String>, String> {
-    let text = Zeroizing::new(fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?);
-    let line = text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty());
+    let text = crate::secret_file::read(path)?;
+    let line = text.lines().map(str::trim).find(|line| !line.is_empty());
     let line =
         line.filter(|line| line.len() <= TOKEN_BYTES_MAX && line.bytes().all(|byte| byte.is_ascii_graphic()));
     line.map(|line| Zeroizing::new(line.to_owned()))
@@ -261,11 +260,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token").display().to_string();
         for text in ["abc_123", "abc_123\n", "\u{feff}abc_123\r\n", "\n  abc_123  \n\n"] {
-            fs::write(&path, text).unwrap();
+            std::fs::write(&path, text).unwrap();
             assert_eq!(*token(&path).unwrap(), "abc_123", "{text:?}");
         }
         for text in ["", "\n", "my token is s3cret"] {
-            fs::write(&path, text).unwrap();
+            std::fs::write(&path, text).unwrap();
             let why = token(&path).unwrap_err();
             assert!(why.contains("first line") && !why.contains("s3cret"), "{why}");
         }

@@ -2,7 +2,6 @@
 //!
 //! **Invariant.** The secret key is never sent, and no error contains it.
 
-use std::fs;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -60,8 +59,8 @@ impl Aws {
                 "requests to {url} would be sent in clear text: use https://"
             )));
         }
-        let text = fs::read_to_string(file).map_err(|error| Failure::Refused(format!("{file}: {error}")))?;
-        let key = Key::parse(file, &Zeroizing::new(text)).map_err(Failure::Refused)?;
+        let text = crate::secret_file::read(file).map_err(Failure::Refused)?;
+        let key = Key::parse(file, &text).map_err(Failure::Refused)?;
         let (agent, scope) = (web::client(TIMEOUT), Scope { service, region: region.into() });
         Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
     }

@@ -126,7 +126,9 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             Some(_) | None => LocalCopy::open(database, home.into()),
         });
         let round = opened.map_err(|why| format!("the directory of {path} {why}")).and_then(|mut opened| {
-            let seen = copying.round(&mut opened).map_err(|error| format!("{path}: {error}"))?;
+            let seen = copying
+                .round(&mut opened)
+                .map_err(|error| format!("{path}: {}", crate::disk::explain(&error)))?;
             copy = Some(opened);
             Ok(seen)
         });

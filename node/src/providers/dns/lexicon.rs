@@ -12,8 +12,8 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use serde_json::Value;
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
@@ -45,8 +45,8 @@ pub(super) struct Lexicon {
 impl Lexicon {
     pub(super) fn open(dns: &Dns, service: &str, host: &str) -> Result<Self, Failure> {
         let path = &dns.token_file;
-        let text = fs::read_to_string(path).map_err(|error| Failure::Refused(format!("{path}: {error}")))?;
-        let secrets = secrets(service, &Zeroizing::new(text)).ok_or_else(|| {
+        let text = crate::secret_file::read(path).map_err(Failure::Refused)?;
+        let secrets = secrets(service, &text).ok_or_else(|| {
             Failure::Refused(format!(
                 "{path}: expected lines such as `auth_token: TOKEN`; `lexicon {service} --help` lists \
                  the options for this service"

@@ -6,24 +6,18 @@
 //! | `- id: stead`, `algorithm: hmac-sha256`, `secret: …` | `keymgr -t` of Knot |
 //! | `hmac-sha256:stead:…`, or `stead:…` | people, for `nsupdate -y` |
 
-use std::fs::File;
-use std::io::Read as _;
 use std::str::FromStr as _;
 
 use domain::tsig::{Algorithm, Key, KeyName};
 use domain::utils::base64;
 use zeroize::Zeroizing;
 
-/// A key file is a few lines.
-const BYTES_MAX: u64 = 16 * 1024;
 /// The default if the file names no algorithm.
 const ALGORITHM: Algorithm = Algorithm::Sha256;
 
 /// Reads the key. Errors describe the expected format and never contain the secret.
 pub(super) fn read(path: &str) -> Result<Key, String> {
-    let mut text = Zeroizing::new(String::new());
-    let file = File::open(path).map_err(|error| format!("{path}: {error}"))?;
-    file.take(BYTES_MAX).read_to_string(&mut text).map_err(|error| format!("{path}: {error}"))?;
+    let text = crate::secret_file::read(path)?;
     parse(&text).map_err(|why| format!("{path}: {why}"))
 }
 

@@ -128,7 +128,7 @@ struct Keys {
 
 impl Keys {
     fn read(path: &str) -> Result<Self, String> {
-        let file = Zeroizing::new(std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?);
+        let file = crate::secret_file::read(path)?;
         let key = |name: &str| {
             let value =
                 setting(&file, name).filter(|value| !value.is_empty()).map(|value| value.to_owned().into());
