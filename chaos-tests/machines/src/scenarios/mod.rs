@@ -59,14 +59,55 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs: &[],
         play: |world| data::play(world, &SHOP),
     },
-    Scenario {
-        name: "maintenance",
-        about: "The blog's copy gets FLUSH PRIVILEGES, its primary an upgrade, and its uploads `rm -rf`",
-        on: &[Debian::Trixie],
-        images: WITH_WORDPRESS,
-        needs: &[],
-        play: everyday::maintenance,
-    },
+    on_trixie(
+        "maintained-copy",
+        "MariaDB's copy gets FLUSH PRIVILEGES, and then the primary restarts",
+        WITH_WORDPRESS,
+        everyday::maintain_copy,
+    ),
+    on_trixie(
+        "package-upgrade",
+        "dpkg stops the primary for an upgrade",
+        WITH_WORDPRESS,
+        everyday::upgrade_package,
+    ),
+    on_trixie(
+        "reloaded-rules",
+        "The servers reload their nftables rules during a forwarded download",
+        WITH_WORDPRESS,
+        everyday::reload_rules,
+    ),
+    on_trixie(
+        "deleted-uploads",
+        "The uploads get `rm -rf`, on the standby and on the holder",
+        WITH_WORDPRESS,
+        everyday::delete_uploads,
+    ),
+    on_trixie(
+        "recreated-sqlite",
+        "An empty SQLite database takes the place of the holder's",
+        WITH_SHOP,
+        everyday::recreate_sqlite,
+    ),
+    on_trixie("hung-postmaster", "PostgreSQL accepts no new session", WITH_SHOP, everyday::hang_postmaster),
+    on_trixie(
+        "paused-copy",
+        "PostgreSQL's copy has a lower max_connections than the primary",
+        WITH_SHOP,
+        everyday::pause_copy,
+    ),
+    on_trixie(
+        "bypassed-relay",
+        "The application connects to PostgreSQL's own port",
+        WITH_SHOP,
+        everyday::bypass_relay,
+    ),
+    on_trixie(
+        "guessed-logins",
+        "A stranger tries user names at an sshd that writes no btmp",
+        WITH_SHOP,
+        everyday::guess_logins,
+    ),
     Scenario {
         name: "leave-wordpress",
         about: "`stead unprotect` leaves the blog on one server, also after a reboot",
@@ -108,3 +149,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         play: stock_kernel::play,
     },
 ];
+
+const fn on_trixie(
+    name: &'static str,
+    about: &'static str,
+    images: &'static [Image],
+    play: fn(&mut World) -> anyhow::Result<()>,
+) -> Scenario {
+    Scenario { name, about, on: &[Debian::Trixie], images, needs: &[], play }
+}

@@ -44,7 +44,10 @@ pub(crate) const WORDPRESS: Site = Site {
 
 /// A Django application, on PostgreSQL.
 pub(crate) const SHOP: Site = Site {
-    image: Image { name: "shop", packages: "nginx postgresql python3-django python3-psycopg2 gunicorn" },
+    image: Image {
+        name: "shop",
+        packages: "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3",
+    },
     install: include_str!("shop.sh"),
     title: "orders so far",
     form_path: "/order",
