@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use stead_proto::backup::Fetch;
-use stead_proto::database::{Action, Local, Survey};
+use stead_proto::database::{Action, Local, Server, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::site::database::{DatabaseSpec, Engine, Installation};
 use tokio::process::Command;
@@ -13,7 +13,11 @@ use super::inputs::Inputs;
 use super::mariadb::{self, MariaDb};
 use super::password::Password;
 use super::postgres::{self, Postgres};
+use crate::disk::free_bytes;
 use crate::host::{Root, integrity::packages};
+
+/// A promotion begins a new file of the log, and PostgreSQL's have 16 MiB.
+const PROMOTION_BYTES: u64 = 32 << 20;
 
 pub(super) enum Installed {
     Postgres(Box<Postgres>),
@@ -42,10 +46,23 @@ impl Installed {
     }
 
     pub(super) async fn observe(&mut self) -> Local {
-        let local = match self {
+        let mut local = match self {
             Self::Postgres(it) => it.observe().await,
             Self::MariaDb(it) => it.observe().await,
         };
+        let data = match self {
+            Self::Postgres(it) => it.data(),
+            Self::MariaDb(it) => it.data(),
+        };
+        if let Server::Standby(standby) = &mut local.server
+            && free_bytes(data).is_some_and(|free| free < PROMOTION_BYTES)
+        {
+            standby.is_paused = true;
+            local.error = Some(format!(
+                "the disk of {} is full, so it could not take over. Free some space",
+                data.display()
+            ));
+        }
         let is_off = local.server.position().is_none();
         Local { is_being_upgraded: is_off && packages::is_busy(&Root::of_this_server()), ..local }
     }

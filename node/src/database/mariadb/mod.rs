@@ -106,6 +106,10 @@ impl MariaDb {
         })
     }
 
+    pub(super) fn data(&self) -> &std::path::Path {
+        &self.directory.data
+    }
+
     pub(super) const fn address(&self) -> Option<(Pid, u16)> {
         self.address
     }

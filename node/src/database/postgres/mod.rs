@@ -105,6 +105,10 @@ impl Postgres {
         Ok(postgres)
     }
 
+    pub(super) fn data(&self) -> &std::path::Path {
+        &self.directory.data
+    }
+
     pub(super) fn address(&self) -> Option<(Pid, u16)> {
         self.postmaster.as_ref().map(|it| (it.pid, it.port))
     }
