@@ -14,10 +14,10 @@ use crate::database::error::Error;
 use crate::database::program::{QUICK, SLOW};
 
 /// Prints how many entries of read-only servers come after `$AFTER`, or `data` if one of them may change data. `FLUSH LOGS`
-/// begins a new file, so it reads the last three.
+/// begins a new file, so it reads the last three. One that a crash has torn cannot be read.
 const COUNT: &str = r#"
 ask() { mariadb --user=mysql --protocol=socket --skip-ssl --batch --skip-column-names --execute "$1"; }
-for file in $(ask 'show binary logs' | tail -n 3 | cut -f 1); do ask "show binlog events in '$file'"; done | awk -F '\t' '
+for file in $(ask 'show binary logs' | tail -n 3 | cut -f 1); do ask "show binlog events in '$file'" || true; done | awk -F '\t' '
     $3 == "Gtid" { number = $6; sub(/^.*GTID [0-9]+-[0-9]+-/, "", number); is_own = $4 >= ENVIRON["IDS_MIN"] + 0 && number + 0 > ENVIRON["AFTER"] + 0; count += is_own; next }
     !is_own || $3 ~ /^(Format_desc|Gtid_list|Binlog_checkpoint|Rotate|Stop)$/ { next }
     $3 != "Query" || tolower($6) !~ /^(use `[^`]*`; )? *(flush|analyze +tables?|optimize +tables?) / { has_data = 1 }
