@@ -11,6 +11,7 @@ mod client;
 #[cfg(feature = "demo")]
 pub mod demo;
 pub mod exit;
+mod features;
 mod files;
 mod show;
 

@@ -138,7 +138,7 @@ pub(crate) fn flooded() -> Answers {
     });
     let seen = &mut status(&mut answers, 3).own.traffic;
     (seen.posture, seen.inbound.state) = (ThrottleState::Unlimited, Inbound::Blind);
-    seen.alarms = [Detector::Provenance, Detector::RawOther].map(|d| (d, Level::Blind)).into();
+    seen.alarms = [Detector::Provenance, Detector::RawOther].map(|detector| (detector, Level::Blind)).into();
     for id in 1..=3 {
         status(&mut answers, id).state.incidents = alarms();
     }

@@ -1,5 +1,7 @@
 //! Formats times, lists and untrusted text for display.
 
+use jiff::Timestamp;
+
 /// A span: `40 ms`, `12 s`, `5 min`, `3 h`, `2 d`.
 pub(crate) fn span(ms: u64) -> String {
     match ms {
@@ -41,21 +43,10 @@ pub(crate) fn ago(unix_ms: u64, now_unix_ms: u64) -> String {
     }
 }
 
-/// The date and time in UTC: `2027-01-15 08:00:00Z` (days to dates after Hinnant, "chrono-compatible
-/// low-level date algorithms").
+/// The date and time in UTC: `2027-01-15 08:00:00Z`. A time beyond the year 9999 is shown as the end of that year.
 pub(crate) fn date(unix_ms: u64) -> String {
-    let seconds = unix_ms / 1_000;
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
+    let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX).strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
 /// The date in UTC: `2027-01-15`.
@@ -63,18 +54,12 @@ pub(crate) fn day(unix_ms: u64) -> String {
     date(unix_ms).split(' ').next().unwrap_or_default().into()
 }
 
-/// The first millisecond of a day such as `2027-01-15` in UTC, from 1970 to 2999 (dates to days after Hinnant, as above).
-pub(crate) fn midnight(day: &str) -> Option<u64> {
-    let parts: Vec<u64> = day.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let [year @ 1970..=2999, month @ 1..=12, of_month @ 1..=31] = parts[..] else { return None };
-    // Years begin in March: the leap day is the last one.
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, of_era) = (year / 400, year % 400);
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + of_month - 1;
-    let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    let unix_ms = days.checked_sub(719_468)? * 86_400_000;
-    // The round trip rejects 31 April and missing leading zeros.
-    (date(unix_ms).get(..10) == Some(day)).then_some(unix_ms)
+/// The first millisecond of a day such as `2027-01-15` in UTC, from 1970 to 2999.
+pub(crate) fn midnight(text: &str) -> Option<u64> {
+    let time: Timestamp = format!("{text}T00:00:00Z").parse().ok()?;
+    let unix_ms = u64::try_from(time.as_millisecond()).ok()?;
+    // The round trip rejects the other forms of ISO 8601.
+    (day(unix_ms) == text && text < "3000").then_some(unix_ms)
 }
 
 /// Makes text from another machine safe for a terminal: an attacker may choose the names of programs and

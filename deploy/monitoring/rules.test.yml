@@ -32,6 +32,14 @@ tests:
       - { series: 'stead_flood_out{node="b",job="node"}', values: "1x60" }
       - { series: 'stead_flood_in{node="b",job="stead"}', values: "1x60" }
       - { series: 'stead_flood_in{node="b",job="node"}', values: "1x60" }
+      - { series: 'stead_database_problem{node="b",database="main",job="stead"}', values: "1x60" }
+      - { series: 'stead_database_problem{node="b",database="main",job="node"}', values: "1x60" }
+      - { series: 'stead_files_problem{node="b",files="main",job="stead"}', values: "1x60" }
+      - { series: 'stead_files_problem{node="b",files="main",job="node"}', values: "1x60" }
+      - { series: 'stead_backup_problem{node="b",backup="main",job="stead"}', values: "1x60" }
+      - { series: 'stead_backup_problem{node="b",backup="main",job="node"}', values: "1x60" }
+      - { series: 'stead_certificate_problem{node="b",certificate="main",job="stead"}', values: "1x60" }
+      - { series: 'stead_certificate_problem{node="b",certificate="main",job="node"}', values: "1x60" }
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 10m
@@ -41,6 +49,10 @@ tests:
           - { labels: '{alertname="SteadNodeUnwell"}', value: 1 }
           - { labels: '{alertname="SteadFloodOut"}', value: 1 }
           - { labels: '{alertname="SteadFloodIn"}', value: 1 }
+          - { labels: '{alertname="SteadDatabaseProblem"}', value: 1 }
+          - { labels: '{alertname="SteadFilesProblem"}', value: 1 }
+          - { labels: '{alertname="SteadBackupProblem"}', value: 1 }
+          - { labels: '{alertname="SteadCertificateProblem"}', value: 1 }
   - name: a textfile that is no longer updated
     interval: 1m
     input_series:

@@ -99,3 +99,31 @@ groups:
         annotations:
           summary: "Notifications to {{ $labels.recipient }} are failing"
           description: "Run `stead notify` to see why, and `stead notify --test` to try again."
+      - alert: SteadDatabaseProblem
+        expr: max by (node, database) (stead_database_problem) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Database {{ $labels.database }} needs attention on {{ $labels.node }}"
+          description: "Run `stead status` to see why."
+      - alert: SteadFilesProblem
+        expr: max by (node, files) (stead_files_problem) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Directory {{ $labels.files }} needs attention on {{ $labels.node }}"
+          description: "Run `stead status` to see why."
+      - alert: SteadBackupProblem
+        expr: max by (node, backup) (stead_backup_problem) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Backup {{ $labels.backup }} needs attention on {{ $labels.node }}"
+          description: "Run `stead status` to see why."
+      - alert: SteadCertificateProblem
+        expr: max by (node, certificate) (stead_certificate_problem) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Certificate {{ $labels.certificate }} needs attention on {{ $labels.node }}"
+          description: "Run `stead status` to see why."

@@ -22,10 +22,10 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use stead_node::clock::MachineClock;
+use stead_node::base::clock::MachineClock;
 use stead_node::consensus::{
     Compaction, Consensus, Disk, Electors, GateError, HandleError, Progress, ProposeError, RaftClient,
-    RaftClientError, Replica, Role, Settings, Timing, Wanted,
+    RaftClientError, Replica, ReplicaError, Role, Settings, Timing, Wanted,
 };
 use stead_node::storage::{Create, SimDisk, Space};
 use stead_proto::codec;
@@ -84,9 +84,10 @@ impl Replica for Ledger {
         serde_json::to_vec(&self.commands()).unwrap()
     }
 
-    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
         self.applied.store(index, Ordering::Relaxed);
-        *self.commands.lock().unwrap() = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+        *self.commands.lock().unwrap() =
+            serde_json::from_slice(bytes).map_err(|_| ReplicaError::OtherMesh)?;
         self.restored.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

@@ -20,11 +20,9 @@ use std::{
     process::{Child, Command, Stdio},
     time::{Duration, Instant as Stopwatch},
 };
-use stead_node::{
-    kernel::gate::{FallbackLevel, FallbackReason, Gate, GateConfig, GateError, PacketGate},
-    sys::now,
-    vip::Vip,
-};
+use stead_node::base::sys::now;
+use stead_node::kernel::gate::{FallbackLevel, FallbackReason, Gate, GateConfig, GateError, PacketGate};
+use stead_node::vip::Vip;
 use stead_proto::time::{Instant, Span};
 use stead_test_attribute::needs;
 

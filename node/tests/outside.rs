@@ -5,13 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_node::outside::{check_access, run_check};
-use stead_proto::host::access::{LoginResult, authorized_key};
+use stead_proto::features::access::{AccessCheck, AccessResult, LoginResult, authorized_key};
 use stead_proto::id::NodeId;
-use stead_proto::outside::{
-    AccessCheck, AccessResult, ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh,
-};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::plan::Epoch;
 use stead_proto::service::StatusRange;
 use stead_test_attribute::needs;

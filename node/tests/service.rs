@@ -321,7 +321,7 @@ async fn an_application_on_any_address_of_this_machine_alone_is_found() {
 async fn an_application_with_an_untrusted_certificate_can_be_checked() {
     const KEY: &[u8] = include_bytes!("../src/outside/certificates/server.key.der");
     const CERTIFICATE: &[u8] = include_bytes!("../src/outside/certificates/expired.der");
-    let provider = stead_node::ciphers::provider();
+    let provider = stead_node::base::ciphers::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let (chain, key) = (vec![CERTIFICATE.into()], KEY.try_into().unwrap());
     let config = config.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap();

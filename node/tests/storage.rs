@@ -13,9 +13,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use stead_node::clock::MachineClock;
+use stead_node::base::clock::MachineClock;
 use stead_node::consensus::{
-    Compaction, Consensus, Disk, ProposeError, RaftClient, RaftClientError, Replica, Role, Settings, Timing,
+    Compaction, Consensus, Disk, ProposeError, RaftClient, RaftClientError, Replica, ReplicaError, Role,
+    Settings, Timing,
 };
 use stead_node::storage::{Create, Op, SimDisk, SledStore, Space, Store, StoreError, Tree};
 use stead_proto::id::ClusterId;
@@ -461,8 +462,8 @@ impl Replica for Counter {
     fn snapshot(&self) -> Vec<u8> {
         self.0.to_le_bytes().to_vec()
     }
-    fn restore(&mut self, _index: u64, bytes: &[u8]) -> Result<(), String> {
-        self.0 = u64::from_le_bytes(bytes.try_into().map_err(|_| "not a count")?);
+    fn restore(&mut self, _index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
+        self.0 = u64::from_le_bytes(bytes.try_into().map_err(|_| ReplicaError::OtherMesh)?);
         Ok(())
     }
 }

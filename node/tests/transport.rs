@@ -16,8 +16,8 @@ use raw::{closed, raw_connection, raw_connection_to};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use stead_node::clock;
-use stead_node::identity::Identity;
+use stead_node::base::clock;
+use stead_node::base::identity::Identity;
 use stead_node::transport::{
     AdminClient, CallError, ClientError, Datagram, Directory, Inbound, Inboxes, Plane, Profile, Refusal,
     SendError, Transport, Who,
@@ -68,7 +68,7 @@ fn node_at(
     let (message_sender, messages) = mpsc::channel(inbox);
     let inboxes = Inboxes { datagrams: datagram_sender, messages: message_sender };
     let profile = Profile { jitter_seed: n.into(), ..Profile::default() };
-    let transport = Transport::start(&identity(n), (MESH, id(n)), bind, directory.clone(), profile, inboxes)?;
+    let transport = Transport::start(&identity(n), MESH, id(n), bind, directory.clone(), profile, inboxes)?;
     Ok(Node { transport, directory, datagrams, messages })
 }
 
@@ -177,16 +177,16 @@ async fn an_accepted_node_cannot_pass_for_another_one() {
 #[tokio::test]
 async fn eviction_by_the_side_that_dialled_is_at_once_and_for_good() {
     let (a, b) = pair().await;
-    evict((1, a), (2, b)).await;
+    evict(1, a, 2, b).await;
 }
 
 #[tokio::test]
 async fn eviction_by_the_side_that_was_dialled_is_at_once_and_for_good() {
     let (a, b) = pair().await;
-    evict((2, b), (1, a)).await;
+    evict(2, b, 1, a).await;
 }
 
-async fn evict((judge, a): (u8, Node), (evicted, mut b): (u8, Node)) {
+async fn evict(judge: u8, a: Node, evicted: u8, mut b: Node) {
     let start = Instant::now();
     a.directory.replace(node_keys(&[judge]));
     until("closed on both sides", || {

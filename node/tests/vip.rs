@@ -11,17 +11,13 @@ use std::{
     net::IpAddr,
     time::{Duration, Instant as Stopwatch},
 };
-use stead_node::{
-    kernel::gate::{Gate, GateConfig},
-    sys::now,
-    vip::{
-        Presence, Vip,
-        announce::{Announcements, Announcer, Order, due},
-        probe::{Probe, probe},
-        rtnl::{Rtnl, RtnlError},
-        watch::{Event, Watch},
-    },
-};
+use stead_node::base::sys::now;
+use stead_node::kernel::gate::{Gate, GateConfig};
+use stead_node::vip::announce::{Announcements, Announcer, Order, due};
+use stead_node::vip::probe::{Probe, probe};
+use stead_node::vip::rtnl::{Rtnl, RtnlError};
+use stead_node::vip::watch::{Event, Watch};
+use stead_node::vip::{Presence, Vip};
 use stead_test_attribute::needs;
 use stead_test_needs::time_limit_ms;
 

@@ -11,15 +11,11 @@
 
 extern crate alloc;
 
-pub mod backup;
 mod base;
-pub mod certificates;
-pub mod database;
+mod earlier_paths;
 pub mod election;
-pub mod files;
+pub mod features;
 pub mod flood;
-pub mod forward;
-pub mod host;
 pub mod isolation;
 pub mod lease;
 pub mod mesh;
@@ -40,13 +36,11 @@ pub use lease::{config, plan};
 pub use mesh::{admin, message};
 pub use planner::{inventory, liveness, what_if};
 pub use report::{history, outside, routing};
-use site::recipients;
-pub use site::{bans, dns, fence, floating_ip, guard, health, service};
+pub use site::{bans, dns, floating_ip, guard, health, service};
 pub use state::{
-    command, evidence, genesis, incident, incident_text, memory, notify, order, readiness, reason, recovery,
-    roster, seed, upkeep,
+    command, evidence, genesis, incident, incident_text, memory, order, readiness, reason, recovery, roster,
+    seed,
 };
 
-// The paths of earlier releases.
 #[doc(hidden)]
-pub use {flood::monitor as lookout, incident_text as remark, isolation as tribunal, what_if as foresight};
+pub use earlier_paths::*;

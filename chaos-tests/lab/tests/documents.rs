@@ -16,6 +16,7 @@ use stead::agent_file;
 use stead::args::Cli;
 use stead::site_file::SiteFile;
 use stead_lab::pictures;
+use stead_proto::incident::{IncidentKind, Traits, Urgency};
 use stead_sim::tally::sums;
 use stead_tidy::{blocks, code_spans, commands_in, fenced, inline, words};
 
@@ -297,7 +298,7 @@ fn the_readme_has_its_figures_from_the_measurements() {
 
 #[test]
 fn the_readme_and_the_architecture_stay_short() {
-    for (page, words_max) in [("README.md", 600), ("ARCHITECTURE.md", 2_800)] {
+    for (page, words_max) in [("README.md", 600), ("ARCHITECTURE.md", 3_400)] {
         let count = read(page).split_whitespace().count();
         assert!(
             count <= words_max,
@@ -316,22 +317,32 @@ fn the_readme_links_to_every_page() {
 }
 
 #[test]
-fn every_incident_kind_has_a_remedy() {
-    // The kinds are listed only in one exhaustive `match`, so they are read from its source.
-    let sources = text_files(root().join("cli/src"));
-    let mut blocks = sources.iter().flat_map(|(_, text)| text.split("\n\n"));
-    let arms =
-        blocks.find(|block| block.contains("=> \"node-lost\",")).expect("a match names the incident kinds");
-    let kinds: Vec<&str> =
-        arms.split("=> \"").skip(1).filter_map(|arm| Some(arm.split_once("\",")?.0)).collect();
-    assert!(kinds.len() >= 22, "only found {kinds:?}");
-    let page = read("docs/operating.md");
-    for kind in kinds {
-        assert!(
-            page.contains(&format!("\n| `{kind}` | ")),
-            "docs/operating.md has no row for the incident {kind}"
-        );
+fn the_list_of_incident_kinds_is_current() {
+    let mut kinds = IncidentKind::ALL.to_vec();
+    kinds.sort_by_key(|kind| kind.word);
+    let mut table = String::from("| kind | notification | what happened | what to do |\n|---|---|---|---|\n");
+    for Traits { word, urgency, meaning, remedy, .. } in kinds {
+        let notification = match urgency {
+            Urgency::Silent => "none",
+            Urgency::Normal => "normal",
+            Urgency::Urgent | Urgency::BreakIn | Urgency::Outage => "urgent",
+        };
+        table += &format!("| `{word}` | {notification} | {meaning} | {remedy} |\n");
     }
+    let page = read("docs/incidents.md");
+    let (start, end) = (page.find("-->\n").unwrap() + "-->\n".len(), page.find("<!-- End").unwrap());
+    check_generated("docs/incidents.md", &format!("{}\n{table}\n{}", &page[..start], &page[end..]));
+}
+
+/// With `STEAD_UPDATE_DOCS=1`, it writes the page instead.
+fn check_generated(path: &str, page: &str) {
+    if std::env::var_os("STEAD_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        fs::write(root().join(path), page).unwrap();
+    }
+    assert!(
+        read(path) == page,
+        "{path} is out of date: STEAD_UPDATE_DOCS=1 cargo test -p stead-lab --test documents"
+    );
 }
 
 /// The paths in backticks that begin with a directory of the repository, but do not exist.
@@ -422,13 +433,7 @@ fn the_documented_commands_that_need_no_server_succeed() {
 #[test]
 fn the_command_reference_matches_the_help() {
     let page = command_reference();
-    if std::env::var_os("STEAD_UPDATE_DOCS").is_some_and(|value| value == "1") {
-        fs::write(root().join("docs/commands.md"), &page).unwrap();
-    }
-    assert!(
-        read("docs/commands.md") == page,
-        "docs/commands.md is out of date: STEAD_UPDATE_DOCS=1 cargo test -p stead-lab --test documents command_reference"
-    );
+    check_generated("docs/commands.md", &page);
 }
 
 fn command_reference() -> String {

@@ -125,7 +125,7 @@ fn a_wildcard_alias_is_not_taken_for_one_of_the_challenge_or_the_mark() {
             assert_eq!(visible(), Some(true), "{kind:?}");
             assert!(open(dns, &dns.zone).unwrap().read().unwrap().marks.is_empty(), "{kind:?}");
             let delegated = Challenge::new(&format!("target.{}", dns.zone), "a".into()).visibility(&servers);
-            assert!(delegated.unwrap_err().contains("delete that CNAME"), "{kind:?}");
+            assert!(delegated.unwrap_err().to_string().contains("delete that CNAME"), "{kind:?}");
         },
     );
 }

@@ -25,7 +25,7 @@ use stead_node::floating::{Provider as Floating, REGIONS, survey};
 use stead_proto::dns::{Dns, MARK_LABEL, Records, Step, Writer};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::{ClusterId, Name};
-use stead_proto::lease::tiebreaker::{Swap, Swapped, TICKET_PREFIX};
+use stead_proto::lease::tiebreaker::{BALLOT_PREFIX, Swap, Swapped};
 use stead_proto::plan::Epoch;
 use stead_proto::time::{Instant, Span};
 use tempfile::TempDir;
@@ -116,12 +116,12 @@ fn reports_errors<C: ProviderApi>(name: &str, provider: &Provider<C>) {
 /// Of two voters that saw an empty record one gets the vote, and the other records stay as they are.
 fn breaks_ties<C: ProviderApi>(name: &str, provider: &Provider<C>) {
     let (dns, _directory) = access(name, provider, TOKEN);
-    let ticket = |node: u8| Some(format!("{TICKET_PREFIX}node={node} at=1"));
+    let ticket = |node: u8| Some(format!("{BALLOT_PREFIX}node={node} at=1"));
     let ask = |expected, next| swap(&dns, HOST, &Swap { sent: Instant::ZERO, expected, next });
     let mut late = open(&dns, HOST).unwrap();
     let before = late.read().unwrap();
     assert_eq!(ask(None, ticket(1)), Ok(Swapped::Done));
-    assert_eq!(late.replace(&before, &before.with_ticket(ticket(2))), Err(Failure::Changed));
+    assert_eq!(late.replace(&before, &before.with_ballot(ticket(2))), Err(Failure::Changed));
     assert_eq!(ask(None, ticket(2)), Ok(Swapped::Found(ticket(1))));
     assert_eq!(ask(ticket(1), None), Ok(Swapped::Done));
     assert_eq!(late.read(), Ok(before));

@@ -1,7 +1,7 @@
 //! The rules of database failover, on a model of each engine. `--test lab_data` uses the real ones.
 
+use stead_proto::features::database::spec::Engine;
 use stead_proto::rules::{Rule, Rules};
-use stead_proto::site::database::Engine;
 use stead_sim::database::{Defect, provoke, search};
 use stead_test_needs::is_long_run;
 

@@ -13,5 +13,5 @@ fn three_weeks_of_faults_need_no_operator() {
     let play = |seed: &u64| three_weeks::play(*seed, Pace::Coarse, StepLog::default());
     let outcomes: Vec<_> = seeds.iter().map(play).collect();
     assert!(Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
-    assert!(outcomes.iter().all(|it| it.rebuilds >= 3 && it.writes > 1_000), "{outcomes:#?}");
+    assert!(outcomes.iter().all(|outcome| outcome.rebuilds >= 3 && outcome.writes > 1_000), "{outcomes:#?}");
 }

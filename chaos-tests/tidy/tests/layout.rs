@@ -1,20 +1,32 @@
 //! The modules of the product import each other in one direction only, in every folder.
 //!
 //! A folder counts as one module towards its siblings. It may use its children, and they may use it. Tests may import anything.
+//!
+//! The exception is `features`: the central lists name every feature, and every feature needs the central types. So features have
+//! rules of their own, which ARCHITECTURE.md states.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The segments of a path, from the root of its crate.
 type Module = Vec<String>;
 
+const FEATURES: &str = "features";
+/// It only re-exports.
+const EARLIER_PATHS: &str = "earlier_paths";
+/// The modules of each crate that list the features.
+const CENTRAL: [(&str, &[&str]); 3] = [
+    ("proto", &["site", "report", "state", "planner", "mesh"]),
+    ("node", &["agent"]),
+    ("cli", &["files", "show", "commands"]),
+];
+
 #[test]
 fn no_two_modules_import_each_other() {
     for name in ["proto", "node", "cli", "deploy", "chaos-tests/lab", "chaos-tests/sim", "chaos-tests/vopr"] {
-        let mut sources = BTreeMap::new();
-        read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name).join("src"), &[], &mut sources);
+        let sources = sources_of(name);
         assert!(imports(&sources).len() > 20, "{name}: the imports are read wrongly");
         assert_eq!(
             cycles(&sources),
@@ -22,6 +34,53 @@ fn no_two_modules_import_each_other() {
             "{name}: move what they share into a file of its own"
         );
     }
+}
+
+#[test]
+fn features_import_each_other_only_as_the_architecture_lists_it() {
+    let found: BTreeSet<(String, String)> =
+        CENTRAL.iter().flat_map(|(name, _)| between_features(&sources_of(name))).collect();
+    let page = fs::read_to_string(repository().join("ARCHITECTURE.md")).unwrap();
+    let table = page.split("| feature | imports | for |\n|---|---|---|\n").nth(1).unwrap();
+    let names =
+        |cell: &str| -> Vec<String> { cell.split('`').skip(1).step_by(2).map(String::from).collect() };
+    let mut listed = BTreeSet::new();
+    for row in table.lines().take_while(|line| line.starts_with('|')) {
+        let cells: Vec<&str> = row.split('|').collect();
+        listed.extend(names(cells[2]).into_iter().map(|to| (names(cells[1]).concat(), to)));
+    }
+    let (unlisted, unused): (Vec<_>, Vec<_>) =
+        (found.difference(&listed).collect(), listed.difference(&found).collect());
+    assert!(
+        unlisted.is_empty(),
+        "move what these share out of `features`, or list them in ARCHITECTURE.md: {unlisted:?}"
+    );
+    assert!(unused.is_empty(), "ARCHITECTURE.md lists imports that no longer exist: {unused:?}");
+}
+
+#[test]
+fn the_mechanisms_know_no_feature() {
+    for (name, central) in CENTRAL {
+        let all = imports(&sources_of(name));
+        let importers = all.iter().filter(|(_, to)| to[..] == [FEATURES]).map(|(from, _)| from[0].as_str());
+        let others: Vec<&str> =
+            importers.filter(|module| !central.contains(module) && *module != EARLIER_PATHS).collect();
+        assert!(others.is_empty(), "{name}: only {central:?} may import a feature, not {others:?}");
+    }
+}
+
+#[test]
+fn an_import_of_another_feature_is_found_however_it_is_written() {
+    let found = |text: &str| {
+        let files = [("", ""), ("features::a::x", text), ("features::b::y", ""), ("features::context", "")];
+        Vec::from_iter(between_features(&files.map(|(module, text)| (segments(module), text.into())).into()))
+    };
+    for text in
+        ["use crate::features::b::B;", "use super::super::b;", "use stead_proto::features::{a, b::B};"]
+    {
+        assert_eq!(found(text), [("a".into(), "b".into())], "{text}");
+    }
+    assert_eq!(found("use crate::features::{Context, a::A, context::Ask};"), []);
 }
 
 #[test]
@@ -44,6 +103,53 @@ fn a_cycle_is_found_however_it_is_written() {
     }
 }
 
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn sources_of(package: &str) -> BTreeMap<Module, String> {
+    let mut sources = BTreeMap::new();
+    read(&repository().join(package).join("src"), &[], &mut sources);
+    sources
+}
+
+/// Which feature imports which other one, of this crate or of another.
+fn between_features(sources: &BTreeMap<Module, String>) -> BTreeSet<(String, String)> {
+    // Only a folder is a feature. The few files beside the folders serve all of them.
+    let is_shared =
+        |name: &str| ["context", "links", "blocking"].contains(&name) || name.starts_with(char::is_uppercase);
+    let feature = |path: &[String]| match path {
+        [top, name, ..] if top == FEATURES && !is_shared(name) && name != "self" => Some(name.clone()),
+        _ => None,
+    };
+    let mut found = BTreeSet::new();
+    for (module, text) in sources {
+        let Some(from) = feature(module) else { continue };
+        for (_, path) in paths(text) {
+            let target = if path[0].starts_with("stead_") {
+                Some(path[1..].to_vec())
+            } else {
+                absolute(module, &path)
+            };
+            found.extend(
+                target
+                    .and_then(|target| feature(&target))
+                    .filter(|to| *to != from)
+                    .map(|to| (from.clone(), to)),
+            );
+        }
+    }
+    found
+}
+
+/// A path that begins with `crate` or `super`, from the root of the crate.
+fn absolute(module: &Module, path: &Module) -> Option<Module> {
+    match path.iter().take_while(|segment| *segment == "super").count() {
+        0 => (path[0] == "crate").then(|| path[1..].to_vec()),
+        up => Some([&module[..module.len().saturating_sub(up)], &path[up..]].concat()),
+    }
+}
+
 fn read(directory: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>) {
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
         let name = path.file_stem().unwrap().to_str().unwrap();
@@ -58,7 +164,8 @@ fn read(directory: &Path, parent: &[String], sources: &mut BTreeMap<Module, Stri
 
 /// The imports that are part of a cycle.
 fn cycles(sources: &BTreeMap<Module, String>) -> Vec<String> {
-    let all = imports(sources);
+    let mut all = imports(sources);
+    all.retain(|(_, to)| to[..] != [FEATURES] && to[..] != [EARLIER_PATHS]);
     let leads_back = |(from, to): &&(Module, Module)| {
         let (mut reached, mut open) = (BTreeSet::new(), vec![to]);
         while let Some(at) = open.pop() {
@@ -80,11 +187,7 @@ fn imports(sources: &BTreeMap<Module, String>) -> BTreeSet<(Module, Module)> {
     let mut found = BTreeSet::new();
     for (module, text) in sources {
         for (_, path) in paths(text) {
-            let mut target = match path.iter().take_while(|segment| *segment == "super").count() {
-                0 if path[0] == "crate" => path[1..].to_vec(),
-                0 => continue,
-                up => [&module[..module.len().saturating_sub(up)], &path[up..]].concat(),
-            };
+            let Some(mut target) = absolute(module, &path) else { continue };
             if let Some(full) =
                 target.first().and_then(|first| short.get(first)).filter(|full| sources.contains_key(*full))
             {

@@ -74,6 +74,36 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
 const PROTO_MAY_USE: [&str; 8] =
     ["serde", "serde_bytes", "base64ct", "bincode", "ed25519-dalek", "sha2", "thiserror", "zeroize"];
 
+/// What the agent does in one place.
+const ONE_WAY: [OneWay; 4] = [
+    // The others move directories.
+    OneWay {
+        words: &["fs::rename("],
+        allowed_in: &["base/replace.rs", "storage/layout.rs", "mariadb/directory.rs"],
+        advice: "use base::replace",
+    },
+    // The others keep a process beyond any task: a companion, or an `nft` that owns a table.
+    OneWay {
+        words: &[".spawn()", ".output()"],
+        allowed_in: &[
+            "base/program.rs",
+            "companion/handle.rs",
+            "kernel/owned_table.rs",
+            "holding/dnat_override.rs",
+        ],
+        advice: "use base::program",
+    },
+    OneWay { words: &["(), String>", "Self, String>"], allowed_in: &[], advice: "give the error a type" },
+    OneWay { words: &["ring::test"], allowed_in: &[], advice: "this is for tests only" },
+];
+
+struct OneWay {
+    words: &'static [&'static str],
+    /// The ends of paths.
+    allowed_in: &'static [&'static str],
+    advice: &'static str,
+}
+
 struct SourceFile {
     path: String,
     text: String,
@@ -173,6 +203,23 @@ fn unsafe_code_is_in_sys_modules_and_argued_for() {
     assert_eq!(unsafe_uses(&file("a/sys.rs", &format!("// SAFETY: f.\nlet x =\n    {block};\n"))).len(), 0);
     assert_eq!(unsafe_uses(&file("a/sys.rs", concat!("// un", "safe { } is a word here\n"))).len(), 0);
     none(rust(&tree()).flat_map(unsafe_uses));
+}
+
+#[test]
+fn the_agent_has_one_way_for_each_task_of_the_system() {
+    let other_ways = |file: &SourceFile| -> Vec<String> {
+        let product = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let product = SourceFile { path: file.path.clone(), text: product.into() };
+        let rules = ONE_WAY.iter().filter(|rule| !rule.allowed_in.iter().any(|end| file.path.ends_with(end)));
+        rules.flat_map(|rule| find(&product, rule.words, rule.advice)).collect()
+    };
+    assert_eq!(other_ways(&file("node/src/a.rs", "fs::rename(new, path)?;\ncommand.output();")).len(), 2);
+    assert_eq!(other_ways(&file("node/src/base/replace.rs", "fs::rename(new, path)?;")).len(), 0);
+    none(
+        rust(&tree())
+            .filter(|file| file.path.starts_with("node/src/") && !is_test(&file.path))
+            .flat_map(other_ways),
+    );
 }
 
 #[test]

@@ -4,14 +4,15 @@ use crate::server::Server;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use stead_proto::command::Command;
-use stead_proto::fence::FenceOrder;
+use stead_proto::features::access::AccessCheck;
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::notify::Notification;
 use stead_proto::history::HistorySample;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::Swap;
 use stead_proto::memory::Memory;
 use stead_proto::mesh::{Effect, Task};
-use stead_proto::notify::Notification;
-use stead_proto::outside::{AccessCheck, ExternalCheck};
+use stead_proto::outside::ExternalCheck;
 use stead_proto::plan::Epoch;
 use stead_proto::time::Instant;
 
@@ -34,7 +35,7 @@ pub trait Surroundings {
     /// Called after [`crate::server::Decided::rejected_leaders`] was replaced.
     fn on_leaders_rejected(&mut self, node: NodeId);
     fn campaign(&mut self, node: NodeId, highest_term: u64);
-    fn propose(&mut self, node: NodeId, ticket: u64, command: Box<Command>);
+    fn propose(&mut self, node: NodeId, proposal: u64, command: Box<Command>);
     fn set_membership(&mut self, node: NodeId, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>);
     fn accept_term(&mut self, node: NodeId, term: u64, candidate: NodeId);
     fn rebuild(&mut self, node: NodeId);
@@ -94,10 +95,10 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
             world.on_leaders_rejected(node);
         }
         Task::Campaign { highest_term } => world.campaign(node, highest_term),
-        Task::Propose { ticket, command } => world.propose(node, ticket, command),
+        Task::Propose { proposal, command } => world.propose(node, proposal, command),
         Task::SetMembership { voters, learners } => world.set_membership(node, voters, learners),
         Task::AcceptTerm { term, node: candidate } => world.accept_term(node, term, candidate),
-        Task::Rebuild => world.rebuild(node),
+        Task::ReloadState => world.rebuild(node),
         Task::Rejoin(beyond) => world.rejoin(node, beyond),
         Task::Check(check) => world.check(node, check),
         Task::CheckAccess(check) => world.check_access(node, check),

@@ -69,8 +69,9 @@ impl<'a> Agreement<'a> {
         };
         // On equal support, prefer a state that several nodes report identically.
         let twins = |basis: &Status| {
-            let same =
-                |s: &&&Status| s.state.applied == basis.state.applied && s.state.digest == basis.state.digest;
+            let same = |other: &&&Status| {
+                other.state.applied == basis.state.applied && other.state.digest == basis.state.digest
+            };
             heard.iter().filter(same).count()
         };
         let weight = |status: &&Status| (supporters(status).len(), twins(status), status.state.applied);
@@ -137,7 +138,7 @@ impl<'a> Agreement<'a> {
     /// A node's own view of an endpoint.
     #[must_use]
     pub fn endpoint_at(&self, node: NodeId, endpoint: &Name) -> Option<&'a EndpointStatus> {
-        self.status_of(node)?.endpoints.iter().find(|e| e.name == *endpoint)
+        self.status_of(node)?.endpoints.iter().find(|seen| seen.name == *endpoint)
     }
 
     /// A node's latest report and its age in milliseconds, from the node itself or else from a peer.
@@ -161,8 +162,9 @@ impl<'a> Agreement<'a> {
 
     #[must_use]
     pub fn holding(&self, endpoint: &Name) -> Holding {
-        let says_so =
-            |id: &NodeId| self.endpoint_at(*id, endpoint).and_then(|e| e.serving).map(|(epoch, _)| epoch);
+        let says_so = |id: &NodeId| {
+            self.endpoint_at(*id, endpoint).and_then(|seen| seen.serving).map(|(epoch, _)| epoch)
+        };
         let serving: BTreeMap<NodeId, Epoch> =
             self.answers.keys().filter_map(|id| Some((*id, says_so(id)?))).collect();
         let config = self.state().map(|state| &state.config);
@@ -223,7 +225,7 @@ fn same_decisions(one: &State, other: &State) -> bool {
 
 fn leader(heard: &[&Status], voters: &BTreeSet<NodeId>) -> Option<NodeId> {
     let mut votes: BTreeMap<NodeId, usize> = BTreeMap::new();
-    for status in heard.iter().filter(|s| voters.contains(&s.node) && s.leader_fresh) {
+    for status in heard.iter().filter(|answer| voters.contains(&answer.node) && answer.leader_fresh) {
         if let Some(leader) = status.own.log.leader {
             *votes.entry(leader).or_default() += 1;
         }

@@ -1,17 +1,18 @@
 //! An operator's key file, with or without a passphrase.
 //!
-//! Without a passphrase, the format is that of a node key (`stead_node::identity`). With one, it is encrypted
+//! Without a passphrase, the format is that of a node key (`stead_node::base::identity`). With one, it is encrypted
 //! PKCS#8 in PEM (RFC 5958, RFC 8018; scrypt and AES), which `openssl pkey -in operator.key` can read.
 //!
 //! **Invariant.** Key files are readable only by their owner and are replaced atomically.
 
 use ed25519::KeypairBytes;
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, LineEnding};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use stead_node::identity::{Identity, IdentityError};
+use stead_node::base::identity::{Identity, IdentityError};
+use stead_node::base::replace::Replacement;
 use zeroize::Zeroizing;
 
 const PEM_HEADER: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
@@ -66,14 +67,14 @@ pub(crate) fn protect(
     identity: &Identity,
     passphrase: Option<&Passphrase>,
 ) -> Result<(), KeyError> {
-    let beside = path.with_extension(format!("{}.partial", std::process::id()));
-    let failed = |source| KeyError::Write { path: path.into(), source };
-    match passphrase {
-        Some(passphrase) => write(&beside, &encrypted(identity, passphrase)?).map_err(failed)?,
-        None => identity.write_new(&beside).map_err(failed)?,
-    }
-    let replaced = fs::rename(&beside, path).and_then(|()| sync_directory(path));
-    replaced.inspect_err(|_| drop(fs::remove_file(&beside))).map_err(failed)
+    let replacement = Replacement::of_shared(path);
+    let written = match passphrase {
+        Some(passphrase) => write(replacement.temporary(), &encrypted(identity, passphrase)?),
+        None => identity.write_new(replacement.temporary()),
+    };
+    written
+        .and_then(|()| replacement.commit())
+        .map_err(|source| KeyError::Write { path: path.into(), source })
 }
 
 fn text(path: &Path) -> Option<Zeroizing<String>> {
@@ -109,6 +110,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
     fn word(text: &str) -> Passphrase {

@@ -12,7 +12,7 @@ use std::cmp::Ordering::{Equal, Greater, Less};
 use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::{Answer, Request};
 use stead_proto::codec::{CodecError, versions::MeshVersion};
 use stead_proto::command::{Outcome, Refusal};

@@ -3,7 +3,7 @@
 use crate::context::{Contact, Context};
 use std::path::PathBuf;
 use std::sync::Arc;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::id::{ClusterId, Name};
 use stead_proto::roster::Role;
 pub(crate) use stead_proto::state::ticket::Ticket;
@@ -12,11 +12,12 @@ pub(crate) use stead_proto::state::ticket::Ticket;
 pub(crate) fn new(
     cluster: ClusterId,
     identity: &Identity,
-    whom: (Name, Role),
+    name: Name,
+    role: Role,
     contacts: Vec<Contact>,
 ) -> Ticket {
     let contacts = contacts.into_iter().map(|one| (one.id, one.name, one.key, one.addresses));
-    Ticket::new(cluster, identity.seed(), whom, contacts)
+    Ticket::new(cluster, identity.seed(), name, role, contacts)
 }
 
 /// The context and key with which the ticket connects to the mesh.
@@ -42,8 +43,8 @@ mod tests {
             addresses: vec!["192.0.2.1:7832".into(), "[2001:db8::1]:7832".into(), "third:7832".into()],
         };
         let contacts: Vec<Contact> = (1..=9).map(|id| contact("a", id)).collect();
-        let whom = ("d".parse().unwrap(), Role::Witness);
-        (new(ClusterId([3; 32]), &identity, whom, contacts), identity)
+        let (name, role) = ("d".parse().unwrap(), Role::Witness);
+        (new(ClusterId([3; 32]), &identity, name, role, contacts), identity)
     }
 
     #[test]

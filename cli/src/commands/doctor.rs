@@ -16,12 +16,12 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use stead_proto::admin::{FallbackSeen, Status};
+use stead_proto::features::forwarding::ForwarderSeen;
 use stead_proto::flood::monitor::TrafficSeen;
-use stead_proto::forward::ForwarderSeen;
-use stead_proto::host::Inspection;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::ServiceSeen;
+use stead_proto::report::inspection::Inspection;
 
 const LEASE_GATE: &str = "lease gate";
 /// The fallback level of a part that does not work at all.
@@ -156,7 +156,8 @@ fn diagnose(
         let parts: Vec<Part> = status.map(parts).unwrap_or_default();
         let mut wrong = wrong(agreement, &shown, status, &parts);
         wrong.extend(copied(agreement, *id).map(|what| (Urgency::Copied, what)));
-        let exposed = agreement.state().zip(inspections.get(id)).map(|(state, it)| exposed(state, it));
+        let exposed =
+            agreement.state().zip(inspections.get(id)).map(|(state, inspection)| exposed(state, inspection));
         wrong.extend(exposed.into_iter().flatten().map(|what| (Urgency::Exposed, what)));
         let mut due = fixes(&parts);
         match (shown.opinion, view::advice::answer(&shown)) {
@@ -172,7 +173,8 @@ fn diagnose(
     if nodes.is_empty() {
         return None;
     }
-    let hosts = view::hosts(agreement).into_iter().filter(|host| nodes.iter().any(|it| it.node == host.node));
+    let hosts =
+        view::hosts(agreement).into_iter().filter(|host| nodes.iter().any(|node| node.node == host.node));
     todo.extend(hosts.flat_map(|host| host.problems).map(|problem| ((Urgency::Host, problem), Vec::new())));
     todo.extend(
         view::unfinished::interim_site(agreement).map(|text| ((Urgency::Unfinished, text), Vec::new())),
@@ -272,7 +274,9 @@ fn wrong(
     node.refused.iter().for_each(|why| say(Urgency::Disconnected, format!("cannot connect, because {why}")));
     node.faults.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
     // Skip limitations that are already listed with the lease gate.
-    let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
+    let known = |what: &str| {
+        parts.iter().any(|part| part.remedy.as_ref().is_some_and(|remedy| remedy.contains(what)))
+    };
     for what in node.shortfalls.iter().map(|what| terminal_safe(what)).filter(|what| !known(what)) {
         say(Urgency::Shortfall, format!("has a limitation: {what}"));
     }
@@ -367,17 +371,17 @@ fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
 fn render(doctor: &Doctor, paint: Paint) -> String {
     let parts = || doctor.nodes.iter().flat_map(|node| &node.parts);
     let widest = |of: fn(&Part) -> &str| parts().map(|part| of(part).chars().count()).max().unwrap_or(0);
-    let widths = (widest(|part| &part.part), widest(|part| &part.rung));
+    let (part_width, rung_width) = (widest(|part| &part.part), widest(|part| &part.rung));
     let todo = if doctor.todo.is_empty() {
         "Nothing to do.\n".into()
     } else {
         format!("To do, the most urgent first:\n{}", advice(&doctor.todo).trim_start_matches('\n'))
     };
-    let nodes = doctor.nodes.iter().map(|node| checkup(node, widths, paint));
+    let nodes = doctor.nodes.iter().map(|node| checkup(node, part_width, rung_width, paint));
     std::iter::once(todo).chain(nodes).collect::<Vec<_>>().join("\n")
 }
 
-fn checkup(node: &Checkup, (part_width, rung_width): (usize, usize), paint: Paint) -> String {
+fn checkup(node: &Checkup, part_width: usize, rung_width: usize, paint: Paint) -> String {
     let mut text = format!("{} ({})\n", node.node, paint.word(tone(node.opinion), node.opinion));
     for part in &node.parts {
         let word = rating(part);

@@ -9,6 +9,7 @@ use super::shared::session::{Interruption, Session, ms};
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
+use crate::features::database;
 use crate::json::{Document, Health};
 use crate::output::note;
 use crate::visits::OutageProbe;
@@ -20,11 +21,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
+use stead_proto::features::files::spec::FilesKind;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
 use stead_proto::site::Driver;
-use stead_proto::site::files::FilesKind;
 use stead_proto::state::State;
 
 /// How long new visitors may take to reach a server where a DNS service or a provider routes them.
@@ -220,9 +221,9 @@ async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, with
 
 async fn are_protected_on(session: &Session, databases: &[String], primary: &str) -> bool {
     let are_there = |agreement: &Agreement<'_>| {
-        let all = view::databases(agreement);
-        let mut wanted = all.iter().filter(|it| databases.contains(&it.name));
-        wanted.all(|it| it.state == "protected" && it.primary.as_deref() == Some(primary))
+        let all = database::view::databases(agreement);
+        let mut wanted = all.iter().filter(|database| databases.contains(&database.name));
+        wanted.all(|database| database.state == "protected" && database.primary.as_deref() == Some(primary))
     };
     let what = format!("waiting until {} is protected on {primary}", databases.join(", "));
     databases.is_empty() || until_within(session, PROTECTED_WITHIN, &what, are_there).await

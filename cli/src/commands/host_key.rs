@@ -4,7 +4,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::text;
 use clap::Args;
 use std::path::PathBuf;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 
 /// Create the key of this server, unless it exists, and print the public key
 #[derive(Debug, Args)]

@@ -5,8 +5,9 @@ use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use crate::features::integrity::text::file_changes;
 use crate::json::{Document, FileChange};
-use crate::render::{Paint, Table, file_changes};
+use crate::render::{Paint, Table};
 use crate::view;
 use crate::words::{date, terminal_safe};
 use clap::Args;
@@ -88,7 +89,7 @@ pub(super) async fn run(session: &Session, args: &InspectArgs) -> Result<Exit, F
         changes: inspection
             .changes
             .as_ref()
-            .map(|all| all.iter().map(|it| view::file_change(state, id, it)).collect()),
+            .map(|all| all.iter().map(|change| view::file_change(state, id, change)).collect()),
         listeners: listeners.collect(),
         logins: logins.collect(),
     };

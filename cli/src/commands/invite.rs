@@ -11,7 +11,7 @@ use crate::words::{date, now_unix_ms};
 use clap::Args;
 use serde::Serialize;
 use std::time::Duration;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;
@@ -71,7 +71,7 @@ pub(super) async fn run(session: &Session, args: &InviteArgs) -> Result<Exit, Fa
     let (name, role) = (args.name.clone(), Role::from(args.role));
     let identity = Identity::generate().map_err(|error| Failure::Failed(error.to_string()))?;
     let until_unix_ms = agreement.unix_ms(now_unix_ms()).saturating_add(ms(args.lasts));
-    let ticket = ticket::new(state.cluster, &identity, (name.clone(), role), session.contacts(state));
+    let ticket = ticket::new(state.cluster, &identity, name.clone(), role, session.contacts(state));
     let text = ticket.text().map_err(|error| Failure::Failed(error.to_string()))?;
     let act = Act::Invite { ticket: identity.public(), name: name.clone(), role, until_unix_ms };
     order(session, act, &answers, String::new()).await?;

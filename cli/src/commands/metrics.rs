@@ -69,13 +69,13 @@ mod tests {
     use super::*;
     use crate::sample;
     use stead_proto::admin::HandshakeRefusal;
-    use stead_proto::backup::{BackupSeen, Snapshot};
-    use stead_proto::database::{DatabaseSeen, DatabasesSeen, Record, Stage};
-    use stead_proto::forward::{Activity, ForwarderSeen};
+    use stead_proto::features::backup::{BackupSeen, Snapshot};
+    use stead_proto::features::certificates::seen::{CertificateSeen, Condition};
+    use stead_proto::features::database::{DatabaseSeen, DatabasesSeen, Record, Stage};
+    use stead_proto::features::forwarding::{Activity, ForwarderSeen};
+    use stead_proto::features::notify::RecipientSeen;
     use stead_proto::id::NodeId;
-    use stead_proto::notify::RecipientSeen;
     use stead_proto::report::NodeFault;
-    use stead_proto::report::certificates::{CertificateSeen, Condition};
 
     /// `tests/monitoring.rs` checks this snapshot with promtool, and looks up the alerts' metrics in it.
     #[test]
@@ -120,7 +120,7 @@ mod tests {
             sample::name("main"),
             BackupSeen { newest, proven_unix_ms: Some(8_000), ..BackupSeen::default() },
         );
-        a.own.files.insert(sample::name("uploads"), stead_proto::files::FilesSeen::default());
+        a.own.files.insert(sample::name("uploads"), stead_proto::features::files::FilesSeen::default());
         (a.own.firewall, a.own.integrity) = (Some(Box::default()), Some(Box::default()));
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();

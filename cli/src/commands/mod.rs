@@ -2,25 +2,19 @@
 //!
 //! What several commands need is in [`shared`]; what several commands print is in [`crate::show`].
 
-mod abuse_report;
-mod accept;
 mod admit;
 mod agent;
 mod apply;
-mod away;
-mod backup;
+pub(crate) mod away;
 mod cases;
 mod companions;
 mod completions;
-mod database;
 mod demo;
 mod deploy;
 mod doctor;
 mod drain;
-mod drill;
+pub(crate) mod drill;
 mod endpoints;
-mod files;
-mod firewall;
 pub mod help;
 mod host_key;
 mod incidents;
@@ -33,14 +27,13 @@ mod man;
 mod metrics;
 mod move_endpoint;
 mod nodes;
-mod notify;
 mod operator;
 mod recover;
 mod remove;
 mod report;
 mod role;
 mod services;
-mod shared;
+pub(crate) mod shared;
 mod site;
 mod status;
 mod syn;
@@ -51,6 +44,7 @@ mod what_if;
 mod why;
 
 use crate::exit::{CODES, Exit, Failure};
+use crate::features::{abuse, backup, database, files, firewall, integrity, notify};
 use crate::output::Output;
 use clap::{Parser, Subcommand};
 use deploy::DeployArgs;
@@ -98,7 +92,7 @@ enum Command {
     Remove(remove::RemoveArgs),
     Unprotect(unprotect::UnprotectArgs),
     Isolate(isolate::IsolateArgs),
-    Accept(accept::AcceptArgs),
+    Accept(integrity::command::AcceptArgs),
     Inspect(inspect::InspectArgs),
     Readmit(admit::ReadmitArgs),
     Role(role::RoleArgs),
@@ -108,21 +102,21 @@ enum Command {
     #[command(subcommand)]
     Site(site::SiteCommand),
     #[command(subcommand)]
-    Database(database::DatabaseCommand),
+    Database(database::command::DatabaseCommand),
     #[command(subcommand)]
-    Backup(backup::BackupCommand),
+    Backup(backup::command::BackupCommand),
     #[command(subcommand)]
-    Files(files::FilesCommand),
+    Files(files::command::FilesCommand),
     #[command(subcommand)]
-    Firewall(firewall::FirewallCommand),
+    Firewall(firewall::command::FirewallCommand),
     Watch(watch::WatchArgs),
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
     Metrics(metrics::MetricsArgs),
-    Notify(notify::NotifyArgs),
+    Notify(notify::command::NotifyArgs),
     Report(report::ReportArgs),
     Away(away::AwayArgs),
-    AbuseReport(abuse_report::AbuseReportArgs),
+    AbuseReport(abuse::command::AbuseReportArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
 }
@@ -135,8 +129,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
         Command::Deploy(args) => deploy::run(args, global, output),
-        Command::Forwarder(_) => companions::run("forwarder", stead_node::forwarder::run),
-        Command::Relay(_) => companions::run("relay", stead_node::database::relay::run),
+        Command::Forwarder(_) => companions::run("forwarder", stead_node::features::forwarding::run),
+        Command::Relay(_) => companions::run("relay", stead_node::features::database::relay::run),
         Command::HostKey(args) => host_key::run(args),
         Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),
@@ -159,7 +153,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Remove(args) => on_runtime(session()?, async |s| remove::run(s, args).await),
         Command::Unprotect(args) => on_runtime(session()?.patient(), async |s| unprotect::run(s, args).await),
         Command::Isolate(args) => on_runtime(session()?, async |s| isolate::run(s, args).await),
-        Command::Accept(args) => on_runtime(session()?, async |s| accept::run(s, args).await),
+        Command::Accept(args) => on_runtime(session()?, async |s| integrity::command::run(s, args).await),
         Command::Readmit(args) => {
             on_runtime(session()?, async |s| admit::run(s, &args.admit, Some(args.probation)).await)
         }
@@ -168,18 +162,18 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
-        Command::Backup(args) => on_runtime(session()?, async |s| backup::run(s, args).await),
-        Command::Database(args) => on_runtime(session()?, async |s| database::run(s, args).await),
-        Command::Files(args) => on_runtime(session()?, async |s| files::run(s, args).await),
-        Command::Firewall(args) => on_runtime(session()?, async |s| firewall::run(s, args).await),
+        Command::Backup(args) => on_runtime(session()?, async |s| backup::command::run(s, args).await),
+        Command::Database(args) => on_runtime(session()?, async |s| database::command::run(s, args).await),
+        Command::Files(args) => on_runtime(session()?, async |s| files::command::run(s, args).await),
+        Command::Firewall(args) => on_runtime(session()?, async |s| firewall::command::run(s, args).await),
         Command::Inspect(args) => on_runtime(session()?, async |s| inspect::run(s, args).await),
         Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),
         Command::Operator(args) => operator::run(args, global, output),
         Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),
-        Command::Notify(args) => on_runtime(session()?, async |s| notify::run(s, args).await),
+        Command::Notify(args) => on_runtime(session()?, async |s| notify::command::run(s, args).await),
         Command::Report(args) => on_runtime(session()?, async |s| report::run(s, args).await),
         Command::Away(args) => on_runtime(session()?, async |s| away::run(s, args).await),
-        Command::AbuseReport(args) => on_runtime(session()?, async |s| abuse_report::run(s, args).await),
+        Command::AbuseReport(args) => on_runtime(session()?, async |s| abuse::command::run(s, args).await),
         Command::Completions(args) => completions::run(args),
         Command::Man(args) => man::run(args),
     }
@@ -218,8 +212,13 @@ mod tests {
 
     /// The source of a command, with the files in its folder.
     fn source_of(command: &str) -> String {
-        let module =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands").join(command.replace('-', "_"));
+        let module = match command {
+            "accept" => "features/integrity/command".into(),
+            "abuse-report" => "features/abuse/command".into(),
+            "backup" | "database" | "files" | "firewall" | "notify" => format!("features/{command}/command"),
+            _ => format!("commands/{}", command.replace('-', "_")),
+        };
+        let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module);
         let inside = std::fs::read_dir(&module).into_iter().flatten().map(|entry| entry.unwrap().path());
         let files = inside.chain([module.with_extension("rs")]);
         files.filter_map(|file| std::fs::read_to_string(file).ok()).collect()
@@ -236,7 +235,7 @@ mod tests {
         let mut asking = Vec::new();
         for command in Cli::command().get_subcommands() {
             let (name, source) = (command.get_name(), source_of(command.get_name()));
-            for function in ["confirm(", "agrees(question", "firewall_trial::run(", "read_line("] {
+            for function in ["confirm(", "agrees(question", "trial::run(", "read_line("] {
                 for call in source.split(function).skip(1).filter_map(|rest| rest.split(".await").next()) {
                     assert!(accepts_yes(command), "{name} calls {function}…), and has no --yes");
                     assert!(!call.contains("false"), "{name} ignores --yes in {function}{call}");
@@ -245,7 +244,9 @@ mod tests {
             }
         }
         assert!(
-            ["apply", "deploy", "isolate", "site"].iter().all(|name| asking.contains(&(*name).into())),
+            ["accept", "apply", "database", "deploy", "isolate", "site"]
+                .iter()
+                .all(|name| asking.contains(&(*name).into())),
             "{asking:?}"
         );
         for line in [

@@ -18,7 +18,7 @@ use serde::Serialize;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::id::{Name, PublicKey};
 use stead_proto::order::Act;
 use stead_proto::roster::OperatorRole;

@@ -100,8 +100,10 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
         session.output.document(&document, form)?;
         return Ok(exit);
     };
-    let written = match (session.output.is_json(), args.html || path.extension().is_some_and(|e| e == "html"))
-    {
+    let written = match (
+        session.output.is_json(),
+        args.html || path.extension().is_some_and(|extension| extension == "html"),
+    ) {
         (true, _) => format!("{:#}\n", crate::json::Document::to_json(&document)),
         (false, true) => report::page(&document),
         (false, false) => report::markdown(&document),

@@ -119,7 +119,7 @@ async fn rollback(session: &Session, to: Option<u64>, yes: bool) -> Result<Exit,
         }
         let earlier =
             state.site_history.iter().find(|kept| kept.version == to).ok_or_else(|| no_such_version(to))?;
-        super::shared::firewall_trial::run(session, &answers, state, &earlier.site, yes).await?;
+        crate::features::firewall::trial::run(session, &answers, state, &earlier.site, yes).await?;
         (state.site_version, to)
     };
     let done =

@@ -40,8 +40,8 @@ mod tests {
     use crate::render::Paint;
     use crate::sample;
     use serde_json::json;
+    use stead_proto::features::absence::Absence;
     use stead_proto::limits::DAY_MS;
-    use stead_proto::upkeep::Absence;
 
     fn shown(answers: &Answers) -> String {
         render::status(&view::mesh(&Agreement::of(answers)), Paint::Plain, sample::NOW_UNIX_MS)

@@ -155,8 +155,9 @@ fn states(syn: &Syn) -> BTreeMap<String, String> {
     let summary = |node: &Traffic| {
         let flood = node.flood.as_ref().map(|f| (f.began_unix_ms, f.ended_unix_ms, &f.targets, &f.programs));
         let attack = node.attack.as_ref().map(|a| (a.began_unix_ms, a.ended_unix_ms));
-        let alarm = node.inbound.as_ref().map(|i| (i.alarm, i.shielded));
-        let said: Vec<_> = node.detectors.iter().map(|d| (d.code, d.level, d.lost)).collect();
+        let alarm = node.inbound.as_ref().map(|inbound| (inbound.alarm, inbound.shielded));
+        let said: Vec<_> =
+            node.detectors.iter().map(|detector| (detector.code, detector.level, detector.lost)).collect();
         format!("{:?}", (node.opinion, node.posture, flood, attack, alarm, said, &node.meddled))
     };
     syn.nodes.iter().map(|node| (node.node.clone(), summary(node))).collect()

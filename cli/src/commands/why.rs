@@ -4,6 +4,7 @@ use super::shared::lookup::no_such_endpoint;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use crate::features::database;
 use crate::json::{Database, Document, Incident};
 use crate::words::now_unix_ms;
 use crate::{render, view};
@@ -57,19 +58,24 @@ pub(super) async fn run(session: &Session, args: &WhyArgs) -> Result<Exit, Failu
             .iter()
             .map(|name| format!("The primary follows endpoint {name}, if the copy there could take over."));
         let notes = Vec::from_iter(database.problems.iter().cloned().chain(follows));
-        let incident =
-            incident.as_ref().map(|it| format!("\n{}", render::incident(it, paint, now))).unwrap_or_default();
-        render::databases(std::slice::from_ref(database), paint) + &render::advice(&notes) + &incident
+        let incident = incident
+            .as_ref()
+            .map(|found| format!("\n{}", render::incident(found, paint, now)))
+            .unwrap_or_default();
+        database::text::table(std::slice::from_ref(database), paint) + &render::advice(&notes) + &incident
     })?;
     Ok(exit)
 }
 
 fn why_database(agreement: &Agreement<'_>, state: &State, name: &Name) -> Option<WhyDatabase> {
-    let incidents = state.incidents.iter().filter(|it| it.matter == IncidentKind::Database(name.clone()));
+    let incidents =
+        state.incidents.iter().filter(|incident| incident.matter == IncidentKind::Database(name.clone()));
     Some(WhyDatabase {
-        database: view::databases(agreement).into_iter().find(|it| it.name == name.as_str())?,
+        database: database::view::databases(agreement)
+            .into_iter()
+            .find(|database| database.name == name.as_str())?,
         follows: state.site.databases.get(name)?.endpoint.as_ref().map(Name::to_string),
-        incident: incidents.max_by_key(|it| it.id).map(|it| view::incident(state, it)),
+        incident: incidents.max_by_key(|incident| incident.id).map(|found| view::incident(state, found)),
     })
 }
 

@@ -11,9 +11,9 @@ use anyhow::{Context as _, ensure};
 use stead_deploy::lab::{now, process::Process};
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
+use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
 
 use super::lab_mesh::{LabMesh, LabMeshSpec};
 use super::scenes::{Scene, SceneResult};
@@ -67,7 +67,7 @@ pub(super) fn play(spec: &LabMeshSpec, programs: &str, timeline: &mut Timeline) 
     // It ends with the receiver. A failed increment is sent as `None`.
     std::thread::spawn(move || {
         let mut count = || String::from_utf8(psql.output().ok()?.stdout).ok()?.trim().parse::<u64>().ok();
-        network.run(|| while sender.send(count().map(|n| (n, now()))).is_ok() {})
+        network.run(|| while sender.send(count().map(|rows| (rows, now()))).is_ok() {})
     });
     let take = || {
         let end = std::time::Instant::now() + TIMEOUT;

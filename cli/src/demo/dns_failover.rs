@@ -12,7 +12,7 @@ use base64ct::{Base64, Encoding as _};
 use stead_deploy::lab::{LabHost, Topology, now};
 use stead_node::dns::NameServers;
 use stead_proto::dns::{self, Dns};
-use stead_proto::forward::Forward;
+use stead_proto::features::forwarding::Forward;
 use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 
@@ -37,8 +37,8 @@ pub(super) fn play(spec: &LabMeshSpec, timeline: &mut Timeline) -> anyhow::Resul
     let lost = fault(Scene::RentedServerLost, &mut mesh, &name_servers, timeline, LabMesh::lose_host)?;
     mesh.return_host(lost)?;
     timeline.print("the failed server comes back");
-    let lost = fault(Scene::ProviderLost, &mut mesh, &name_servers, timeline, |mesh, i| {
-        mesh.set_partitioned(i, true)
+    let lost = fault(Scene::ProviderLost, &mut mesh, &name_servers, timeline, |mesh, place| {
+        mesh.set_partitioned(place, true)
     })?;
     mesh.set_partitioned(lost, false)?;
     timeline.print("the provider comes back, and the operator turns forwarding on");

@@ -101,10 +101,10 @@ impl LabMesh {
         let lab = Lab::start(topology)?;
         let address = lab.topology().address(spec.family, ENDPOINT_HOST);
         let directory = spec.directory.join("mesh");
-        let node = |i: u8| -> anyhow::Result<NewNode> {
-            let name = name_of(i)?;
+        let node = |place: u8| -> anyhow::Result<NewNode> {
+            let name = name_of(place)?;
             let home = directory.join(name.as_str());
-            let address = lab.address(spec.family, LabHost::Node(i)).to_string();
+            let address = lab.address(spec.family, LabHost::Node(place)).to_string();
             let node = NewNode::new(name, Role::Voter, &address)
                 .with("run", home.join("run").to_string_lossy().as_ref())
                 .with("data", home.join("data").to_string_lossy().as_ref())
@@ -130,7 +130,7 @@ impl LabMesh {
         let written = init::write(&plan)?;
         let context = written.contexts.first().ok_or_else(|| anyhow!("no operator was created"))?;
         let key = context.with_file_name("operator.key");
-        let operator = stead_node::identity::Identity::load(&key)?;
+        let operator = stead_node::base::identity::Identity::load(&key)?;
         let player = |(i, (id, directory)): (usize, &(NodeId, PathBuf))| -> anyhow::Result<LabNode> {
             let i = u8::try_from(i)?;
             let (name, place) = (name_of(i)?, LabHost::Node(i));
@@ -217,18 +217,18 @@ impl LabMesh {
     /// The first node that claims to serve.
     #[must_use]
     pub fn holder(&self) -> Option<usize> {
-        let serves = |status: &Status| status.endpoints.iter().any(|e| e.serving.is_some());
-        (0..self.players.len()).find(|i| self.status(*i).is_ok_and(|status| serves(&status)))
+        let serves = |status: &Status| status.endpoints.iter().any(|endpoint| endpoint.serving.is_some());
+        (0..self.players.len()).find(|place| self.status(*place).is_ok_and(|status| serves(&status)))
     }
 
     /// The leader that most nodes report.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let said: Vec<NodeId> = (0..self.players.len())
-            .filter_map(|i| self.status(i).ok().filter(|s| s.leader_fresh)?.own.log.leader)
+            .filter_map(|place| self.status(place).ok().filter(|status| status.leader_fresh)?.own.log.leader)
             .collect();
         let most = said.iter().max_by_key(|id| said.iter().filter(|other| other == id).count())?;
-        self.players.iter().position(|p| p.id == *most)
+        self.players.iter().position(|player| player.id == *most)
     }
 
     /// Queries node `i`.
@@ -316,7 +316,7 @@ impl LabMesh {
 
     /// Kills the agent of node `i` with SIGKILL.
     pub fn kill_agent(&mut self, i: usize) -> anyhow::Result<()> {
-        kill(self.players.get_mut(i).and_then(|p| p.agent.take()))
+        kill(self.players.get_mut(i).and_then(|player| player.agent.take()))
     }
 
     /// Stops the agent of node `i` gracefully. Its forwarder runs until the result is dropped.
@@ -334,11 +334,11 @@ impl LabMesh {
     }
 
     fn take_agent(&mut self, i: usize) -> anyhow::Result<Process> {
-        self.players.get_mut(i).and_then(|p| p.agent.take()).context("the agent is not running")
+        self.players.get_mut(i).and_then(|player| player.agent.take()).context("the agent is not running")
     }
 
     pub fn kill_site(&mut self, i: usize) -> anyhow::Result<()> {
-        kill(self.players.get_mut(i).and_then(|p| p.site.take()))
+        kill(self.players.get_mut(i).and_then(|player| player.site.take()))
     }
 
     /// The agent process of node `i`. Fails if none is running.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{anyhow, bail};
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::command::{Outcome, Refusal};
 use stead_proto::id::ClusterId;

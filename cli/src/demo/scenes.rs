@@ -103,7 +103,7 @@ pub(super) fn play(
     let (who, moves) = inject(scene, mesh, before)?;
     let after = match moves {
         true => mesh.until("another node serves", TIMEOUT, |mesh| {
-            (0..mesh.players.len()).find(|i| *i != before && serves(mesh, *i))
+            (0..mesh.players.len()).find(|place| *place != before && serves(mesh, *place))
         })?,
         false => before,
     };
@@ -120,28 +120,30 @@ pub(super) fn play(
 }
 
 fn serves(mesh: &LabMesh, i: usize) -> bool {
-    mesh.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
+    mesh.status(i).is_ok_and(|status| status.endpoints.iter().any(|endpoint| endpoint.serving.is_some()))
 }
 
 /// Injects the fault or repair. Returns the affected node and whether the endpoint must move.
 fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(usize, bool)> {
-    let others = |mesh: &LabMesh| (0..mesh.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
+    let others =
+        |mesh: &LabMesh| (0..mesh.players.len()).filter(|place| *place != holder).collect::<Vec<_>>();
     match scene {
         Scene::HostLost => mesh.lose_host(holder).map(|()| (holder, true)),
         Scene::HostReturns => {
-            let gone = find(mesh, |mesh, i| mesh.status(i).is_err())?;
+            let gone = find(mesh, |mesh, place| mesh.status(place).is_err())?;
             mesh.return_host(gone)?;
             mesh.until("the node has rejoined", TIMEOUT, |mesh| has_joined(mesh, gone))?;
             Ok((gone, false))
         }
         Scene::ApplicationDies => mesh.kill_site(holder).map(|()| (holder, true)),
         Scene::ApplicationReturns => {
-            let dead =
-                find(mesh, |mesh, i| mesh.status(i).is_ok_and(|s| s.endpoints.iter().any(|e| !e.ready)))?;
+            let dead = find(mesh, |mesh, place| {
+                mesh.status(place).is_ok_and(|status| status.endpoints.iter().any(|endpoint| !endpoint.ready))
+            })?;
             mesh.start_site(dead)?;
             mesh.until("the application is healthy", TIMEOUT, |mesh| {
                 let status = mesh.status(dead).ok()?;
-                status.endpoints.iter().all(|e| e.ready).then_some(())
+                status.endpoints.iter().all(|endpoint| endpoint.ready).then_some(())
             })?;
             Ok((dead, false))
         }
@@ -150,9 +152,9 @@ fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(us
             let cut = mesh
                 .players
                 .iter()
-                .position(|p| {
+                .position(|player| {
                     mesh.lab.cuts().iter().any(|(from, _)| {
-                        *from == p.place && mesh.lab.cuts().iter().filter(|(f, _)| f == from).count() > 1
+                        *from == player.place && mesh.lab.cuts().iter().filter(|(f, _)| f == from).count() > 1
                     })
                 })
                 .ok_or_else(|| anyhow!("no node is partitioned"))?;
@@ -181,18 +183,18 @@ fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(us
 }
 
 fn find(mesh: &LabMesh, wanted: impl Fn(&LabMesh, usize) -> bool) -> anyhow::Result<usize> {
-    (0..mesh.players.len()).find(|i| wanted(mesh, *i)).ok_or_else(|| anyhow!("no such node"))
+    (0..mesh.players.len()).find(|place| wanted(mesh, *place)).ok_or_else(|| anyhow!("no such node"))
 }
 
 /// `Some` once the node follows a leader and its services are healthy.
 fn has_joined(mesh: &LabMesh, i: usize) -> Option<()> {
     let status = mesh.status(i).ok()?;
-    let ready = status.endpoints.iter().all(|e| e.ready);
+    let ready = status.endpoints.iter().all(|endpoint| endpoint.ready);
     (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
 }
 
 pub(super) fn all_joined(mesh: &mut LabMesh) -> Option<()> {
-    (0..mesh.players.len()).try_for_each(|i| has_joined(mesh, i))
+    (0..mesh.players.len()).try_for_each(|place| has_joined(mesh, place))
 }
 
 /// `Some` once 50 requests have succeeded.

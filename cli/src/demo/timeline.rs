@@ -58,7 +58,7 @@ impl Timeline {
     pub(super) fn end(self, visit_log: &VisitLog) -> bool {
         let passed = self.acts.iter().all(SceneResult::passed);
         let (asked, good) =
-            (visit_log.visits.len(), visit_log.visits.iter().filter(|v| outage::is_good(v)).count());
+            (visit_log.visits.len(), visit_log.visits.iter().filter(|visit| outage::is_good(visit)).count());
         if self.json {
             println!("{}", self.to_json(asked, good, passed));
             return passed;

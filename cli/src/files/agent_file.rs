@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
-use stead_node::config::Config;
+use stead_node::base::config::Config;
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::Name;
 use stead_proto::limits::ADDRESSES_MAX;
@@ -36,7 +36,7 @@ const HEARTBEATS_PER_TIMEOUT: u32 = 3;
 /// All problems in the file.
 pub fn load(path: &Path, create: bool) -> Result<Config, Vec<Problem>> {
     let text = crate::file::read_text(path)?;
-    let base = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let base = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     parse(&path.display().to_string(), base, &text, create)
 }
 

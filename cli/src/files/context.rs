@@ -67,7 +67,7 @@ pub struct SearchPaths {
 
 /// `$XDG_CONFIG_HOME`, or `$HOME/.config`.
 pub(crate) fn config_home(environment: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
-    let path = |name: &str| environment(name).filter(|v| !v.is_empty()).map(PathBuf::from);
+    let path = |name: &str| environment(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     path("XDG_CONFIG_HOME").or_else(|| path("HOME").map(|home| home.join(".config")))
 }
 
@@ -144,7 +144,7 @@ impl Context {
     /// # Errors
     /// All problems in the file.
     pub fn load(path: &Path) -> Result<Self, Vec<Problem>> {
-        let base = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let base = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         Self::parse(&path.display().to_string(), base, &crate::file::read_text(path)?)
     }
 
@@ -183,7 +183,7 @@ impl Context {
     /// # Errors
     /// An I/O error; the file is then unchanged.
     pub fn replace(&self, path: &Path) -> io::Result<()> {
-        let beside = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let beside = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let key = self.operator_key.strip_prefix(beside).unwrap_or(&self.operator_key);
         crate::file::replace(path, self.write(&key.to_string_lossy()).as_bytes())
     }

@@ -1,9 +1,10 @@
 //! Reads text files, reporting I/O errors like syntax errors, and replaces files atomically.
 
 use crate::document::Problem;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{self};
+use std::io::{self, ErrorKind};
 use std::path::Path;
+use stead_node::base::replace::{self, Replacement};
 
 /// Reads a file in UTF-8 or UTF-16, with or without a byte-order mark.
 ///
@@ -60,17 +61,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, (usize, &'sta
 /// # Errors
 /// An I/O error; the file is then unchanged.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let directory = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let beside = directory.join(format!(".{name}.{}.partial", std::process::id()));
-    let write = || {
-        let mut file = File::create(&beside)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&beside, path)?;
-        File::open(directory)?.sync_all()
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&beside)))
+    Replacement::of_shared(path).write(replace::PUBLIC, bytes)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Reads and writes site.toml, agent.toml and the context file.
 
 pub mod agent_file;
-mod configuration;
 pub mod context;
 pub mod document;
 pub(crate) mod file;

@@ -9,8 +9,9 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::Path;
 
 use stead_node::dns::{self, Findings};
-use stead_node::{fence, floating};
-use stead_proto::fence::FencePolicy;
+use stead_node::features::fence;
+use stead_node::floating;
+use stead_proto::features::fence::spec::FencePolicy;
 use stead_proto::id::Name;
 use stead_proto::roster::Role;
 use stead_proto::site::{Driver, EndpointSpec, Site};

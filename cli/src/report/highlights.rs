@@ -15,7 +15,7 @@ const HIGHLIGHTS_MAX: usize = 5;
 /// Urgent matters come before others, and those that recur are one line.
 pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
     let mut by_matter: BTreeMap<&IncidentKind, Vec<&Incident>> = BTreeMap::new();
-    for incident in during(state, period).filter(|it| it.matter.is_notified()) {
+    for incident in during(state, period).filter(|found| found.matter.is_notified()) {
         if !matches!(incident.matter, IncidentKind::Roster | IncidentKind::Trial) {
             by_matter.entry(&incident.matter).or_default().push(incident);
         }
@@ -43,18 +43,21 @@ pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
 pub(super) fn impaired(report: &Report, period: Period) -> Vec<String> {
     let kinds = [("error-page", "Visitors saw the error page"), ("database-down", "A database was down")];
     let sentence = |(matter, what): (&str, &str)| {
-        let lasted = |it: &crate::json::Incident| {
-            it.closed_unix_ms.unwrap_or(period.until).saturating_sub(it.opened_unix_ms.max(period.since))
+        let lasted = |shown: &crate::json::Incident| {
+            shown
+                .closed_unix_ms
+                .unwrap_or(period.until)
+                .saturating_sub(shown.opened_unix_ms.max(period.since))
         };
-        let ms: u64 = report.incidents.iter().filter(|it| it.matter == matter).map(lasted).sum();
+        let ms: u64 = report.incidents.iter().filter(|incident| incident.matter == matter).map(lasted).sum();
         (ms > 0).then(|| format!("{what} for {}.", span(ms)))
     };
     kinds.into_iter().filter_map(sentence).collect()
 }
 
 pub(super) fn rebuilt(state: &State, period: Period) -> Option<String> {
-    let last_remarks = during(state, period).filter_map(|it| it.lines.last()?.remark.as_ref());
-    match last_remarks.filter(|it| matches!(it, IncidentText::RebuildDone { .. })).count() {
+    let last_remarks = during(state, period).filter_map(|incident| incident.lines.last()?.remark.as_ref());
+    match last_remarks.filter(|text| matches!(text, IncidentText::RebuildDone { .. })).count() {
         0 => None,
         1 => Some("1 server was rebuilt.".into()),
         count => Some(format!("{count} servers were rebuilt.")),
@@ -72,7 +75,7 @@ pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = S
             return (last.remark != Some(IncidentText::RebuildEnded)).then(|| format!("{when}: {last}."));
         }
         let old = state.member_or_replaced(*old)?;
-        let at = old.addresses.first().map(|it| format!(" ({})", it.ip())).unwrap_or_default();
+        let at = old.addresses.first().map(|address| format!(" ({})", address.ip())).unwrap_or_default();
         Some(format!(
             "{} was replaced on {when}. If its old machine{at} still exists, delete it at its provider.",
             old.name
@@ -81,5 +84,8 @@ pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = S
 }
 
 fn during(state: &State, period: Period) -> impl Iterator<Item = &Incident> {
-    state.incidents.iter().filter(move |it| it.closed_unix_ms.is_none_or(|closed| closed >= period.since))
+    state
+        .incidents
+        .iter()
+        .filter(move |incident| incident.closed_unix_ms.is_none_or(|closed| closed >= period.since))
 }

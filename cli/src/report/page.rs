@@ -22,8 +22,11 @@ pub(crate) fn page(report: &Report) -> String {
         (Health::Ok | Health::Degraded, _) => "heed",
         (Health::NoQuorum, _) => "bad",
     };
-    let colours: String =
-        COLOURS.iter().enumerate().map(|(i, c)| format!(".n{i}{{stroke:{c};background:{c}}}")).collect();
+    let colours: String = COLOURS
+        .iter()
+        .enumerate()
+        .map(|(place, c)| format!(".n{place}{{stroke:{c};background:{c}}}"))
+        .collect();
     let body = [
         head(report, mood),
         section("What happened", "ul", &report.highlights),
@@ -117,7 +120,9 @@ fn rates(report: &Report, period: Period, what: &str, rate: fn(&NodeInterval) ->
     let legend: String = names
         .iter()
         .enumerate()
-        .map(|(i, name)| format!("<span><i class=\"n{}\"></i>{}</span> ", i % COLOURS.len(), escape(name)))
+        .map(|(place, name)| {
+            format!("<span><i class=\"n{}\"></i>{}</span> ", place % COLOURS.len(), escape(name))
+        })
         .collect();
     let cut = if marks.is_empty() { "" } else { "<span><i class=\"cut\"></i>server isolated</span>" };
     format!(

@@ -69,11 +69,11 @@ impl Output {
             return;
         }
         let told = if self.json {
-            let problem = |p: &crate::document::Problem| FileProblem {
-                file: p.file.clone(),
-                line: p.line,
-                key: p.key.clone(),
-                text: p.text.clone(),
+            let problem = |problem: &crate::document::Problem| FileProblem {
+                file: problem.file.clone(),
+                line: problem.line,
+                key: problem.key.clone(),
+                text: problem.text.clone(),
             };
             let failed = Failed {
                 error: failure.to_string(),

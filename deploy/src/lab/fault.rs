@@ -42,8 +42,11 @@ impl Lab {
     pub fn partition(&mut self, groups: &[&[LabHost]]) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         for (at, group) in groups.iter().enumerate() {
-            let others =
-                groups.iter().enumerate().filter(|(other, _)| *other != at).flat_map(|(_, g)| g.iter());
+            let others = groups
+                .iter()
+                .enumerate()
+                .filter(|(other, _)| *other != at)
+                .flat_map(|(_, group)| group.iter());
             for other in others {
                 cuts.extend(group.iter().map(|place| (*place, *other)));
             }

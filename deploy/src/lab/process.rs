@@ -41,7 +41,7 @@ impl Process {
         log: &Path,
     ) -> Result<Self, LabError> {
         let (program, rest) =
-            argv.split_first().map_or((OsStr::new(""), argv), |(p, rest)| (p.as_ref(), rest));
+            argv.split_first().map_or((OsStr::new(""), argv), |(program, rest)| (program.as_ref(), rest));
         let failed = |source| LabError::Start {
             program: program.to_string_lossy().into_owned(),
             log: log.into(),

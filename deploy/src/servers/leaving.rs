@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use stead_proto::site::database::{DatabaseSpec, Installation, cluster_of_unit};
+use stead_proto::features::database::spec::{DatabaseSpec, Installation, cluster_of_unit};
 
 use super::ssh::{Host, RemoteError, quoted};
 

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 
 use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
-use stead_proto::forward::Forwarding;
+use stead_proto::features::forwarding::Forwarding;
 use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
 use stead_proto::limits::{BACKUP_PLACES_MAX, COMMAND_FRAME_BYTES_MAX, DIRECTORIES_MAX, FILES_SERVERS_MAX};
@@ -47,8 +47,10 @@ use super::stored::history::HistoryFile;
 use super::stored::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
 use super::stored::overrides::Overrides;
 use super::stored::persist;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
+use crate::base::identity::Identity;
 use crate::consensus::Consensus;
+use crate::features::{Links, Reads};
 use crate::kernel::gate::PacketGate;
 use crate::transport::{Datagram, Directory, Inbound};
 
@@ -62,6 +64,9 @@ const REJECTED_CONNECTIONS_MAX: usize = 4;
 pub(super) struct Parts<P> {
     pub(super) me: NodeId,
     pub(super) key: SecretKey,
+    /// For logins to the other servers. `None` in simulations, which have no sshd.
+    pub(super) identity: Option<Identity>,
+    pub(super) links: Links,
     /// The encoded genesis.
     pub(super) genesis: Arc<[u8]>,
     pub(super) overrides: Overrides,
@@ -101,8 +106,6 @@ pub(super) struct Assembled {
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) worker_tasks: mpsc::Receiver<Task>,
-    /// Already running. They must not end before the agent.
-    pub(super) tasks: JoinSet<()>,
     pub(super) admin: Admin,
     pub(super) dead_man_timer: DeadManTimer,
     /// The isolated nodes.
@@ -113,8 +116,7 @@ pub(super) struct Assembled {
     pub(super) rejected_connections: mpsc::Receiver<std::net::SocketAddr>,
     /// This node's role in a recovery.
     pub(super) recoveries: mpsc::Receiver<Part>,
-    pub(super) dump_reads: mpsc::Receiver<crate::bulk::Asked>,
-    pub(super) file_reads: mpsc::Receiver<crate::bulk::Asked>,
+    pub(super) reads: Reads,
 }
 
 /// Reads the store's position and increments its incarnation.
@@ -137,8 +139,8 @@ fn read_meta<T: serde::de::DeserializeOwned>(
     value.map(Some).map_err(|source| AgentError::Fact { key: key.into(), source })
 }
 
-/// Builds the agent and starts its background tasks.
-pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentError> {
+/// Builds the agent and starts its background tasks. They must not end before the agent.
+pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> Result<Assembled, AgentError> {
     let Parts { me, states, consensus, own, clock, carrier, directory, history_file, .. } = parts;
     let (event_sender, events) = parts.events;
     let state = parts.overrides.view(states.borrow().clone());
@@ -204,12 +206,10 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         events: event_sender.clone(),
         genesis: parts.genesis,
         levels: parts.levels,
-        missing_files: watch::Sender::default(),
         vendor: parts.vendor,
         history_file: history_file.clone(),
         recoveries: recovery_sender,
-        snapshots: watch::Sender::default(),
-        host: crate::host::inspection::Findings::default(),
+        links: parts.links.clone(),
         data_dir: parts.data_dir,
     };
     let inbox = Inbox {
@@ -222,7 +222,6 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         file_reads: file_sender,
     };
 
-    let mut tasks = JoinSet::new();
     tasks.spawn(inbox.run(parts.messages));
     tasks.spawn(state_sync::round_trips(carrier, event_sender.clone()));
     tasks.spawn(state_sync::raft(consensus.clone(), clock, parts.election_timeout, event_sender.clone()));
@@ -248,11 +247,9 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         joined,
         machine: parts.machine,
         started: now,
-        pages: Pages::default(),
-        certificate_claims: crate::certificates::Claims::default(),
-        database_peers: watch::Sender::default(),
-        bans: watch::Sender::default(),
-        identity: None,
+        pages: Pages::new(parts.links.tls_keys.clone()),
+        links: parts.links,
+        identity: parts.identity,
         history_file,
         memories,
         stored_isolations,
@@ -262,14 +259,12 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         event_queue,
         worker,
         worker_tasks,
-        tasks,
         admin,
         dead_man_timer,
         isolated,
         followed,
         rejected_connections,
         recoveries,
-        dump_reads,
-        file_reads,
+        reads: Reads { dumps: dump_reads, files: file_reads },
     })
 }

@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
 use super::error::AgentError;
-use crate::config::Config;
+use crate::base::config::Config;
 use crate::log_events;
 
 /// What a signal asked for.

@@ -1,8 +1,7 @@
 //! The reasons why an agent fails to start, or exits.
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::genesis::GenesisError;
@@ -10,9 +9,9 @@ use stead_proto::id::Name;
 use stead_proto::seed::SeedError;
 
 use super::records_file::RecordsError;
-use crate::config::Config;
+use crate::base::config::Config;
+use crate::base::identity::IdentityError;
 use crate::consensus::ConsensusError;
-use crate::identity::IdentityError;
 use crate::storage::StoreError;
 use crate::transport::TransportError;
 
@@ -20,7 +19,7 @@ use crate::transport::TransportError;
 pub enum AgentError {
     #[error("cannot start threads: {0}")]
     Threads(#[source] io::Error),
-    #[error("{path}: {}", crate::disk::explain(source))]
+    #[error("{path}: {}", crate::base::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("{path}: invalid genesis file: {source}. Copy it again from where `stead init` wrote it")]
     Genesis { path: PathBuf, source: GenesisError },

@@ -32,8 +32,8 @@ pub(super) struct Inbox {
     pub(super) joined: Arc<AtomicBool>,
     /// The addresses of rejected connections, for the recovery notifier.
     pub(super) rejected_connections: mpsc::Sender<SocketAddr>,
-    pub(super) dump_reads: mpsc::Sender<crate::bulk::Asked>,
-    pub(super) file_reads: mpsc::Sender<crate::bulk::Asked>,
+    pub(super) dump_reads: mpsc::Sender<crate::transport::bulk::Asked>,
+    pub(super) file_reads: mpsc::Sender<crate::transport::bulk::Asked>,
 }
 
 impl Inbox {

@@ -23,17 +23,20 @@ mod host_shutdown;
 #[cfg(feature = "hostile")]
 pub mod hostile;
 mod inbox;
+mod lease_thread;
+mod own_node;
 mod peers;
 mod records_file;
 pub mod simulated;
 mod start;
+mod start_kernel;
 mod stored;
 
 pub use admin::socket::SOCKET_NAME;
 pub use error::AgentError;
 pub use event_loop::run::VERSION;
 
-use crate::config::Config;
+use crate::base::config::Config;
 
 /// Rereads the configuration. Returns `None` if it is invalid.
 pub type Reload = Box<dyn Fn() -> Option<Config> + Send>;
@@ -44,7 +47,7 @@ pub type Reload = Box<dyn Fn() -> Option<Config> + Send>;
 /// # Errors
 /// [`AgentError`], which includes the remedy.
 pub fn run(config: &Config, reload: Reload) -> Result<(), AgentError> {
-    crate::sys::share_free_memory();
+    crate::base::sys::share_free_memory();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .thread_name("stead-worker")

@@ -110,7 +110,7 @@ fn parse_slot(bytes: &[u8]) -> Option<(u64, Vec<u8>)> {
 
 fn checksum(sequence: u64, body: &[u8]) -> [u8; 8] {
     let digest = Sha256::new().chain_update(sequence.to_le_bytes()).chain_update(body).finalize();
-    core::array::from_fn(|i| digest.get(i).copied().unwrap_or_default())
+    core::array::from_fn(|place| digest.get(place).copied().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -35,8 +35,9 @@ use super::peers::state_sync::{Prober, accepted_keys};
 use super::stored::history::HistoryFile;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
-use crate::clock::Clock;
-use crate::consensus::{Compaction, Consensus, Replica, Settings, Timing, Wanted};
+use crate::base::clock::Clock;
+use crate::consensus::{Compaction, Consensus, Replica, ReplicaError, Settings, Timing, Wanted};
+use crate::features::Links;
 use crate::kernel::gate::PacketGate;
 use crate::service::{EndpointPorts, ServiceError};
 use crate::storage::{Create, Store};
@@ -157,9 +158,11 @@ impl Agent {
         let traffic_events = event_sender.clone();
         let election_timeout =
             Span::from_ms(u64::try_from(host.timing.election_timeout.as_millis()).unwrap_or(u64::MAX));
-        let agent = assemble(Parts {
+        let parts = Parts {
             me: host.me,
             key: key(),
+            identity: None,
+            links: Links::default(),
             genesis: genesis_bytes.into(),
             overrides,
             states: states.clone(),
@@ -187,8 +190,9 @@ impl Agent {
             levels,
             forwarding: watch::Sender::default(),
             vendor: String::new(),
-        })?;
-        let (mut tasks, worker) = run(agent, host.me, host.witness);
+        };
+        let mut tasks = JoinSet::new();
+        let worker = run(assemble(parts, &mut tasks)?, host.me, host.witness, &mut tasks);
         tasks.spawn(watch_traffic(host.traffic, traffic_events));
         Ok(Self {
             inboxes: Inboxes { datagrams: datagram_sender, messages: message_sender },
@@ -211,8 +215,13 @@ impl Agent {
 }
 
 /// Starts the loops, with a worker that has no external side effects.
-fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
-    let Assembled { event_loop, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
+fn run(
+    agent: Assembled,
+    me: NodeId,
+    witness: Arc<dyn Witness>,
+    tasks: &mut JoinSet<()>,
+) -> JoinHandle<Option<Memory>> {
+    let Assembled { event_loop, event_queue, worker, mut worker_tasks, .. } = agent;
     let events = worker.events.clone();
     let (sender, receiver) = mpsc::channel(1);
     tasks.spawn(event_loop.run(event_queue));
@@ -225,7 +234,7 @@ fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>,
             }
         }
     });
-    (tasks, tokio::spawn(worker.run(receiver)))
+    tokio::spawn(worker.run(receiver))
 }
 
 /// Filters out or fakes the tasks with external side effects.
@@ -269,11 +278,11 @@ impl Replica for Watched {
         self.replica.snapshot()
     }
 
-    fn check(&self, index: u64, bytes: &[u8]) -> Result<(), String> {
+    fn check(&self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
         self.replica.check(index, bytes)
     }
 
-    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
         self.replica.restore(index, bytes)
     }
 }

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 
 use super::Companion;
 use super::control::{self, Setup};
-use crate::config::Config;
-use crate::identity::Identity;
-use crate::sys;
+use crate::base::config::Config;
+use crate::base::identity::Identity;
+use crate::base::sys;
 
 /// Still this build after an upgrade has replaced the file.
 const PROGRAM: &str = "/proc/self/exe";

@@ -6,7 +6,7 @@
 //!
 //! **Invariant.** When a peer leaves the table, both of its connections close, and its key is refused.
 
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use crate::transport::tunnel::Tunnel;
 use crate::transport::{Directory, Who};
 use quinn::{Connection, Incoming};
@@ -16,8 +16,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
-use stead_proto::forward::Contact;
 use stead_proto::id::NodeId;
+use stead_proto::roster::Contact;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::timeout;

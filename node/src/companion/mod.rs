@@ -8,7 +8,7 @@ pub(crate) mod handle;
 pub(crate) mod links;
 pub(crate) mod sandbox;
 
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use control::Setup;
 use links::Links;
 use serde::{Serialize, de::DeserializeOwned};

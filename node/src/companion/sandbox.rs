@@ -7,7 +7,7 @@ use rustix::process::{Gid, Resource, Rlimit, Uid, getrlimit, setrlimit};
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
 use std::ffi::CStr;
 use std::io;
-use stead_proto::forward::limits::CONNECTIONS_MAX;
+use stead_proto::features::forwarding::limits::CONNECTIONS_MAX;
 
 /// The last bound on memory, far above what the other limits allow. Beyond it the process ends, and is restarted.
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
@@ -36,5 +36,5 @@ fn restrict(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
         CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },
     )?;
     thread::set_no_new_privs(true)?;
-    crate::sys::allow_only_tcp_sockets()
+    crate::base::sys::allow_only_tcp_sockets()
 }

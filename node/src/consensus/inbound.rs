@@ -160,7 +160,10 @@ impl Consensus {
             return Err(HandleError::DiskFull);
         }
         let index = image.last.map_or(0, |id| id.index);
-        self.replica.lock().check(index, &image.state.0).map_err(HandleError::Snapshot)?;
+        self.replica
+            .lock()
+            .check(index, &image.state.0)
+            .map_err(|error| HandleError::Snapshot(error.to_string()))?;
         let bytes = codec::encode(&image, SNAPSHOT_BYTES_MAX)?;
         self.confirm_snapshot(ballot.node, index, &bytes).await.inspect_err(
             |error| tracing::warn!(leader = ballot.node, %error, "refused a snapshot from the leader"),

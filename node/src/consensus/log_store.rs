@@ -348,7 +348,7 @@ mod tests {
         fn snapshot(&self) -> Vec<u8> {
             Vec::new()
         }
-        fn restore(&mut self, _index: u64, _bytes: &[u8]) -> Result<(), String> {
+        fn restore(&mut self, _index: u64, _bytes: &[u8]) -> Result<(), crate::consensus::ReplicaError> {
             Ok(())
         }
     }

@@ -9,6 +9,7 @@ use super::checkpoints::{self, Checkpoints};
 use super::gate::snapshot_name;
 use super::types::{Command, Image, Outcome, SharedReplica, TypeConfig};
 use super::wire::SnapshotImage;
+use crate::consensus::ReplicaError;
 use crate::storage::{Store, StoreError};
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{
@@ -48,7 +49,9 @@ impl Machine {
         if let Some((name, bytes)) = machine.store.snapshot()? {
             let image = decode(&bytes).map_err(|error| StoreError::unreadable(&name, &error))?;
             let lost = |why: String| StoreError::Lost { file: name.clone().into(), why };
-            machine.adopt(&image.meta(name.clone()), &image, &bytes).map_err(lost)?;
+            machine
+                .adopt(&image.meta(name.clone()), &image, &bytes)
+                .map_err(|error| lost(error.to_string()))?;
         }
         Ok(machine)
     }
@@ -63,7 +66,7 @@ impl Machine {
         meta: &SnapshotMeta<u64, EmptyNode>,
         image: &SnapshotImage,
         bytes: &[u8],
-    ) -> Result<(), String> {
+    ) -> Result<(), ReplicaError> {
         let index = image.last.map_or(0, |id| id.index);
         self.replica.lock().restore(index, &image.state.0)?;
         if let Some(last) = image.last {

@@ -27,9 +27,9 @@ mod membership_rules;
 mod monitor;
 mod propose;
 mod quorum_contact;
-mod rebuild;
 mod regroup;
 mod rejoin;
+mod reload;
 mod snapshot_check;
 mod status;
 mod stopping;
@@ -46,10 +46,10 @@ pub use fuzz::reads;
 pub use gate::GateError;
 pub use membership::{MembershipError, Progress};
 pub use propose::ProposeError;
-pub use rebuild::RebuildError;
 pub use regroup::{LogRecovery, LogRecoveryOutcome, has_begun, is_log_recovered, regroup};
+pub use reload::ReloadError;
 pub use status::{Role, Status};
-pub use types::{Replica, STATE_BYTES_MAX, Wanted};
+pub use types::{Replica, ReplicaError, STATE_BYTES_MAX, Wanted};
 
 use self::checkpoints::Checkpoints;
 use self::client::{Admitted, Peers};
@@ -62,7 +62,7 @@ use self::status::Source;
 use self::terms::Terms;
 use self::types::{SharedReplica, TypeConfig};
 use self::wire::Ballot;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use crate::storage::{Create, Op, SledStore, Store, StoreError, Tree};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use openraft::entry::RaftEntry;
@@ -499,3 +499,7 @@ fn check_no_gap(log: &LogStore, machine: &Machine) -> Result<(), StoreError> {
     );
     Err(StoreError::Lost { file: "snapshots".into(), why })
 }
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use ReloadError as RebuildError;

@@ -18,7 +18,7 @@ const UNCOMMITTED_MAX: u64 = 1_024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    #[error("this node is not the leader; {}", leader.map_or("no leader is known".into(), |it| format!("the leader is #{it}")))]
+    #[error("this node is not the leader; {}", leader.map_or("no leader is known".into(), |node| format!("the leader is #{node}")))]
     NotLeader { leader: Option<u64> },
     /// **Outcome unknown**: the command may still be committed. Check the state before retrying.
     #[error("no majority answered in time: the change may or may not be committed")]

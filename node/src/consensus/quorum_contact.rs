@@ -7,7 +7,7 @@
 //! Answers under an older vote are ignored.
 
 use super::wire::Ballot;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use stead_proto::time::Instant;
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn answers_under_an_older_vote_do_not_count() {
         let ballot = |term| Ballot { term, node: 1, committed: true };
-        let contact = QuorumContact::new(Arc::new(crate::clock::MachineClock));
+        let contact = QuorumContact::new(Arc::new(crate::base::clock::MachineClock));
         let voters = [BTreeSet::from([1, 2, 3])];
         contact.record(2, ballot(4), at(10));
         assert_eq!(contact.of_majority(1, ballot(4), &voters, at(20)), Some(at(10)));

@@ -9,7 +9,7 @@
 //! amount per second without a leader. Honest candidates stay within half of that, so every voter accepts
 //! their terms.
 
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_proto::limits::TERM_JUMP_MAX;
 use stead_proto::time::Instant;

@@ -37,6 +37,17 @@ pub struct Wanted {
     pub learners: BTreeSet<u64>,
 }
 
+/// Why a snapshot does not fit a [`Replica`].
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicaError {
+    #[error(transparent)]
+    Unreadable(#[from] stead_proto::codec::CodecError),
+    #[error("the snapshot belongs to another mesh")]
+    OtherMesh,
+    #[error("the snapshot's state is at entry {applied}, but its last entry is {index}")]
+    Ahead { applied: u64, index: u64 },
+}
+
 /// The replicated state machine.
 ///
 /// The same commands in the same order must give the same state on all nodes. No method may block.
@@ -44,7 +55,7 @@ pub trait Replica: Send + 'static {
     /// Applies one committed command and returns its outcome.
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
 
-    /// Whether this command forces a checkpoint, from which a diverged node can rebuild. Called before the
+    /// Whether this command forces a checkpoint, from which a diverged node can reload. Called before the
     /// command is applied; all nodes must return the same value.
     fn forces_checkpoint(&self, _command: &[u8]) -> bool {
         false
@@ -64,7 +75,7 @@ pub trait Replica: Send + 'static {
     ///
     /// # Errors
     /// Why the bytes are invalid.
-    fn check(&self, _index: u64, _bytes: &[u8]) -> Result<(), String> {
+    fn check(&self, _index: u64, _bytes: &[u8]) -> Result<(), ReplicaError> {
         Ok(())
     }
 
@@ -72,13 +83,13 @@ pub trait Replica: Send + 'static {
     ///
     /// # Errors
     /// Why the bytes are invalid. The state must then be unchanged.
-    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), String>;
+    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError>;
 
     /// Restores an earlier state and applies these (index, command) pairs to it.
     ///
     /// # Errors
     /// As [`Replica::restore`].
-    fn replay(&mut self, index: u64, bytes: &[u8], commands: &[(u64, Vec<u8>)]) -> Result<(), String> {
+    fn replay(&mut self, index: u64, bytes: &[u8], commands: &[(u64, Vec<u8>)]) -> Result<(), ReplicaError> {
         self.restore(index, bytes)?;
         for (index, command) in commands {
             self.apply(*index, command);

@@ -180,7 +180,8 @@ impl From<&Membership<u64, EmptyNode>> for Members {
 
 impl From<Members> for Membership<u64, EmptyNode> {
     fn from(members: Members) -> Self {
-        let nodes: BTreeMap<u64, EmptyNode> = members.nodes.into_iter().map(|n| (n, EmptyNode {})).collect();
+        let nodes: BTreeMap<u64, EmptyNode> =
+            members.nodes.into_iter().map(|node| (node, EmptyNode {})).collect();
         Self::new(members.voters, nodes)
     }
 }

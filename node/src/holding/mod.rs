@@ -23,17 +23,17 @@
 
 mod dnat_override;
 mod page;
-mod request;
 mod server;
 mod steer;
 mod tls;
 
+pub use crate::base::http_request::HEAD_BYTES_MAX;
 pub use page::{Page, RETRY_AFTER_S};
 pub(crate) use page::{Responder, Response, document, escape};
-pub use request::HEAD_BYTES_MAX;
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX};
 pub use tls::TlsKeys;
 
+use crate::kernel::KernelError;
 use crate::log_events;
 use dnat_override::DnatOverride;
 use server::Listener;
@@ -130,8 +130,8 @@ pub async fn serve_with_tls(
     let (steering, listeners) = match steer(address, &ports, closed).await? {
         Ok((steering, listener)) => (Some(steering), vec![listener]),
         Err(why) => {
-            tracing::warn!(%address, why, "cannot redirect connections to the error page in the kernel: binding its ports instead");
-            (None, bind(address, &ports, closed, &why)?)
+            tracing::warn!(%address, %why, "cannot redirect connections to the error page in the kernel: binding its ports instead");
+            (None, bind(address, &ports, closed, &why.to_string())?)
         }
     };
     let mut holding = HoldingPage {
@@ -194,7 +194,7 @@ impl HoldingPage {
     }
 }
 
-type Steered = Result<(Steering, Listener), String>;
+type Steered = Result<(Steering, Listener), KernelError>;
 
 /// The outer error is fatal. After the inner error the caller falls back to binding.
 async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result<Steered, HoldingError> {
@@ -205,22 +205,22 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result
     let namespace = File::open("/proc/thread-self/ns/net").map_err(HoldingError::Namespace)?;
     let listener = match listen(SocketAddr::new(loopback, 0)) {
         Ok(listener) => listener,
-        Err(error) => return Ok(Err(format!("cannot listen on {loopback}: {error}"))),
+        Err(source) => return Ok(Err(KernelError::Listen { address: loopback, source })),
     };
     let action =
         |port: &u16| (*port, if closed.contains(port) { PortAction::Refuse } else { PortAction::Steer });
     let actions: Vec<(u16, PortAction)> = ports.iter().map(action).collect();
     let loading = spawn_blocking(move || {
         let steering = Steering::attach(address, &actions, &listener, &namespace)?;
-        Ok::<_, String>((steering, listener))
+        Ok::<_, KernelError>((steering, listener))
     });
     let steered = match timeout(STEER_TIME_MAX, loading).await {
         Ok(Ok(steered)) => steered,
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("the kernel did not load the program in time".into()),
+        Ok(Err(crash)) => Err(KernelError::Io(crash.into())),
+        Err(_) => Err(KernelError::Slow),
     };
     Ok(steered.and_then(|(steering, listener)| {
-        let listener = Listener::new(listener).map_err(|error| error.to_string())?;
+        let listener = Listener::new(listener)?;
         Ok((steering, listener))
     }))
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stead_proto::limits::TEXT_BYTES_MAX;
-use stead_proto::site::public::Translation;
+use stead_proto::site::holding::Translation;
 
-use super::request::Head;
+use crate::base::http_request::Head;
 
 /// The default for `Retry-After`.
 pub const RETRY_AFTER_S: u32 = 120;
@@ -59,7 +59,7 @@ impl Page {
         Arc::new(move |request| {
             request
                 .language(all.keys().map(String::as_str))
-                .and_then(|it| all.get(it))
+                .and_then(|language| all.get(language))
                 .unwrap_or(&default)
                 .clone()
         })

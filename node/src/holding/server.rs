@@ -7,7 +7,7 @@
 //! Deliberately absent: keep-alive, and request bodies.
 
 use super::page::Responder;
-use super::request::Head;
+use crate::base::http_request::Head;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io;
@@ -101,26 +101,18 @@ async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Responder) 
 }
 
 async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Responder) -> io::Result<bool> {
-    let mut chunk = [0; CHUNK_BYTES];
-    let mut head = Head::default();
-    while !head.complete {
-        let bytes = stream.read(&mut chunk).await?;
-        head.take(chunk.get(..bytes).unwrap_or_default());
-        if bytes == 0 || head.not_http() {
-            return Ok(false);
-        }
-    }
+    let Some(head) = Head::read(&mut stream).await? else { return Ok(false) };
     let answer = answer(&head);
     stream.write_all(if head.is_head() { answer.head() } else { answer.whole() }).await?;
     stream.shutdown().await?;
-    let _ = timeout(DRAIN_TIME_MAX, drain(&mut stream, &mut chunk)).await;
+    let _ = timeout(DRAIN_TIME_MAX, drain(&mut stream)).await;
     Ok(true)
 }
 
-async fn drain(stream: &mut (impl AsyncRead + Unpin), chunk: &mut [u8]) -> io::Result<()> {
-    let mut drained = 0;
+async fn drain(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    let (mut drained, mut chunk) = (0, [0; CHUNK_BYTES]);
     while drained < DRAIN_BYTES_MAX {
-        match stream.read(chunk).await? {
+        match stream.read(&mut chunk).await? {
             0 => return Ok(()),
             bytes => drained += bytes,
         }

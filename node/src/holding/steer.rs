@@ -4,6 +4,7 @@
 //! not enough, since a child process briefly holds a copy of its descriptor while it starts. If the agent
 //! dies, the program is detached.
 
+use crate::kernel::KernelError;
 use aya::EbpfLoader;
 use aya::maps::{HashMap, SockMap};
 use aya::programs::SkLookup;
@@ -49,10 +50,10 @@ impl Steering {
         ports: &[(u16, PortAction)],
         listener: &TcpListener,
         namespace: &File,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, KernelError> {
         match load(address, ports, listener, namespace) {
             Ok(object) => Ok(Self { object, ports: ports.iter().map(|(port, _)| *port).collect() }),
-            Err(error) => Err(chain(error.as_ref())),
+            Err(error) => Err(KernelError::Bpf(error)),
         }
     }
 }
@@ -62,7 +63,7 @@ fn load(
     ports: &[(u16, PortAction)],
     listener: &TcpListener,
     namespace: &File,
-) -> Result<aya::Ebpf, Box<dyn Error>> {
+) -> Result<aya::Ebpf, Box<dyn Error + Send + Sync>> {
     let address = match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),
@@ -82,20 +83,6 @@ fn load(
     program.load()?;
     program.attach(namespace)?;
     Ok(object)
-}
-
-/// An error with its causes; the innermost is often the most useful.
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let message = error.to_string();
-        if !text.ends_with(&message) {
-            text = format!("{text}: {message}");
-        }
-        cause = error.source();
-    }
-    text
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use stead_proto::features::certificates::spec::covers;
 use stead_proto::id::Name;
-use stead_proto::site::certificate::covers;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::ciphers;
+use crate::base::ciphers;
 
 /// This node's certificates. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use stead_proto::host::baseline::FileChange;
-use stead_proto::host::{Inspection, Listener};
+use stead_proto::features::integrity::baseline::FileChange;
+use stead_proto::report::inspection::{Inspection, Listener};
 use stead_proto::roster::bounded_text;
 use stead_proto::site::guard::Prefix;
 use tokio::sync::watch;
@@ -21,8 +21,8 @@ const TABLES: [(&str, &str); 4] = [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"),
 /// What the firewall and the checks of files know at the moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
-    pub(super) changes: watch::Sender<Option<Vec<FileChange>>>,
-    pub(super) banned: watch::Sender<Vec<Prefix>>,
+    pub(crate) changes: watch::Sender<Option<Vec<FileChange>>>,
+    pub(crate) banned: watch::Sender<Vec<Prefix>>,
 }
 
 impl Findings {
@@ -44,7 +44,7 @@ impl Findings {
     }
 }
 
-pub(super) fn listeners() -> Vec<Listener> {
+pub(crate) fn listeners() -> Vec<Listener> {
     let mut sockets: BTreeMap<u64, Listener> = BTreeMap::new();
     for (table, state) in TABLES {
         let text = std::fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();

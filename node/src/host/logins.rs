@@ -7,8 +7,9 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
-use stead_proto::host::{Login, bans};
+use stead_proto::features::firewall::bans;
 use stead_proto::limits::FAILED_LOGINS_REPORTED_MAX;
+use stead_proto::report::inspection::Login;
 use stead_proto::site::guard::Prefix;
 use stead_proto::time::{Instant, Span};
 
@@ -29,7 +30,7 @@ const SSHD_EVERY: Span = Span::from_ms(3_600_000);
 
 /// The recent failed logins on this server.
 #[derive(Debug, Default)]
-pub(super) struct FailedLogins {
+pub(crate) struct FailedLogins {
     /// The file's inode and length at the last look.
     read: Option<(u64, u64)>,
     /// By this server's monotonic clock, so that setting its time has no effect.
@@ -40,7 +41,7 @@ pub(super) struct FailedLogins {
 }
 
 /// The newest first. Blocks.
-pub(super) fn successful(root: &Root) -> Vec<Login> {
+pub(crate) fn successful(root: &Root) -> Vec<Login> {
     if sshd_journal::is_needed(root) {
         return sshd_journal::successful();
     }
@@ -55,7 +56,7 @@ pub(super) fn successful(root: &Root) -> Vec<Login> {
 
 impl FailedLogins {
     /// The counts of the sources that failed last. Blocks.
-    pub(super) fn update(&mut self, root: &Root, now: Instant) -> Vec<(Prefix, u16)> {
+    pub(crate) fn update(&mut self, root: &Root, now: Instant) -> Vec<(Prefix, u16)> {
         self.needs_journal.take_if(|(_, at)| now.since(*at) >= SSHD_EVERY);
         let (needs_journal, _) =
             *self.needs_journal.get_or_insert_with(|| (sshd_journal::is_needed(root), now));

@@ -1,11 +1,8 @@
-//! The security of this server: its firewall, the checks of its system files, its ports, and `stead inspect`.
+//! What several features read of this server: its file system, its logins, and the answer to `stead inspect`.
 
-pub(crate) mod firewall;
 pub(crate) mod inspection;
-pub(crate) mod integrity;
-pub(crate) mod listening;
-mod logins;
-mod root;
+pub(crate) mod logins;
+pub(crate) mod root;
 mod sshd_journal;
 
 pub use root::ROOT_VARIABLE;

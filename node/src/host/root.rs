@@ -13,35 +13,35 @@ const MERGED: [&str; 4] = ["/bin", "/lib", "/lib64", "/sbin"];
 
 /// All its methods take absolute paths on the server.
 #[derive(Clone, Debug)]
-pub(crate) struct Root(pub(super) PathBuf);
+pub(crate) struct Root(pub(crate) PathBuf);
 
 impl Root {
     pub(crate) fn of_this_server() -> Self {
         Self(std::env::var_os(ROOT_VARIABLE).map_or_else(|| "/".into(), PathBuf::from))
     }
 
-    pub(super) fn join(&self, path: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn join(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = path.as_ref();
         self.0.join(path.strip_prefix("/").unwrap_or(path))
     }
 
     /// Opens a regular file. A user may put a pipe or a device in its place at any moment.
-    pub(super) fn open(&self, path: impl AsRef<Path>) -> Option<File> {
+    pub(crate) fn open(&self, path: impl AsRef<Path>) -> Option<File> {
         let path = self.join(path);
         path.metadata().ok().filter(std::fs::Metadata::is_file)?;
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path);
-        file.ok().filter(|file| file.metadata().is_ok_and(|it| it.is_file()))
+        file.ok().filter(|file| file.metadata().is_ok_and(|found| found.is_file()))
     }
 
     /// The start of a file; empty if there is none.
-    pub(super) fn text(&self, path: impl AsRef<Path>, bytes_max: u64) -> String {
+    pub(crate) fn text(&self, path: impl AsRef<Path>, bytes_max: u64) -> String {
         let mut bytes = Vec::new();
         let _ = self.open(path).map(|file| file.take(bytes_max).read_to_end(&mut bytes));
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Where a link leads; the path itself if it is none.
-    pub(super) fn resolve(&self, path: &Path) -> PathBuf {
+    pub(crate) fn resolve(&self, path: &Path) -> PathBuf {
         let mut path = path.to_owned();
         for _ in 0..LINKS_MAX {
             let Ok(target) = self.join(&path).read_link() else { break };
@@ -55,7 +55,7 @@ impl Root {
 }
 
 /// The one name of a path: without `..`, and in `/usr` if it is in one of the merged directories.
-pub(super) fn canonical(path: &Path) -> PathBuf {
+pub(crate) fn canonical(path: &Path) -> PathBuf {
     let mut clean = PathBuf::from("/");
     for component in path.components() {
         match component {

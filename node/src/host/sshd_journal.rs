@@ -4,17 +4,20 @@
 //! whose user exists. Only entries of root's sshd count, by fields that journald adds itself.
 
 use std::net::IpAddr;
-use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use stead_proto::host::Login;
+use tokio::process::Command;
+
+use stead_proto::report::inspection::Login;
 
 use super::Root;
+use crate::base::program::{self, Output};
 
 const PROGRAMS: [&str; 3] =
     ["/usr/sbin/sshd", "/usr/lib/openssh/sshd-session", "/usr/libexec/openssh/sshd-session"];
 const PROGRAM_BYTES_MAX: u64 = 8 << 20;
 /// A large journal is read only for so many seconds, from its newest entry on.
-const SECONDS_MAX: &str = "3";
+const READ_WITHIN: Duration = Duration::from_secs(3);
 
 /// Whether this server has an sshd that does not know `btmp`.
 pub(super) fn is_needed(root: &Root) -> bool {
@@ -35,10 +38,13 @@ pub(super) fn failed(seconds: u64) -> Vec<IpAddr> {
 
 /// Lines such as `1790000000.123456 web1 sshd-session[7]: MESSAGE`.
 fn messages(selection: &[&str]) -> String {
-    let mut command = Command::new("timeout");
-    command.args([SECONDS_MAX, "journalctl", "--quiet", "--reverse", "--output=short-unix"]).args(selection);
-    command.args(["_UID=0", "_COMM=sshd", "_COMM=sshd-session"]).stdin(Stdio::null());
-    command.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+    let mut command = Command::new("journalctl");
+    command.args(["--quiet", "--reverse", "--output=short-unix"]).args(selection);
+    command.args(["_UID=0", "_COMM=sshd", "_COMM=sshd-session"]);
+    match program::run_blocking(&mut command, "", READ_WITHIN) {
+        Ok(Output { stdout, .. }) | Err(program::Error::Timeout { stdout, .. }) => stdout,
+        Err(program::Error::Start { .. } | program::Error::Wait(_)) => String::new(),
+    }
 }
 
 fn success(line: &str) -> Option<Login> {

@@ -5,6 +5,7 @@
 //! it is mounted only where the mount survives the agent too, and never unmounted. Nothing outside stead's
 //! directory is removed.
 
+use super::KernelError;
 use rustix::mount::{MountFlags, mount};
 use std::net::IpAddr;
 use std::{
@@ -102,13 +103,13 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 pub(crate) const SENSOR_LINK: &str = "sensor_egress";
 
 /// Removes the pinned sensors of `instance`.
-pub(crate) fn remove_sensor(instance: &str) -> Result<(), String> {
+pub(crate) fn remove_sensor(instance: &str) -> Result<(), KernelError> {
     let instance = format!("{instance}-sensor");
     for ifindex in interfaces(&instance) {
         let directory = path(&instance, ifindex);
         unpin(&directory.join(SENSOR_LINK))
             .and_then(|()| std::fs::remove_dir(&directory))
-            .map_err(|error| format!("removing {}: {error}", directory.display()))?;
+            .map_err(|source| KernelError::Unpin { directory: directory.clone(), source })?;
     }
     sweep(&instance);
     Ok(())

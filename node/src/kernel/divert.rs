@@ -14,6 +14,7 @@
 //! **Invariant.** A TPROXY rule matches only while the forwarder listens. Without it, visitors are served or
 //! refused as if these rules did not exist. A move of the lease changes no rule.
 
+use super::KernelError;
 use super::gate_nft::prefix;
 use super::owned_table::OwnedTable;
 use super::reset_rule::MARK as REFUSED_MARK;
@@ -72,7 +73,7 @@ impl Divert {
     }
 
     /// Installs the rules and routes if they have changed, or if another program has removed them.
-    pub(crate) fn ensure(&mut self, rules: Rules) -> Result<(), String> {
+    pub(crate) fn ensure(&mut self, rules: Rules) -> Result<(), KernelError> {
         let families = [IpAddr::is_ipv4, IpAddr::is_ipv6].map(|is| rules.own.iter().copied().find(is));
         Rtnl::open()
             .and_then(|mut rtnl| {
@@ -81,10 +82,10 @@ impl Divert {
                     .flatten()
                     .try_for_each(|like| rtnl.route_to_loopback(REPLY_MARK, CONTAINER_MARK, like))
             })
-            .map_err(|error| format!("cannot add its route: {error}"))?;
+            .map_err(KernelError::Route)?;
         if self.installed.as_ref() != Some(&rules) || !self.exists() {
             nft::run(&format!("add table inet {}\n{}", self.table, ruleset(&self.table, &rules, 0)))
-                .map_err(|why| format!("cannot add its firewall rules: {why}"))?;
+                .map_err(KernelError::Rules)?;
             if let Err(error) = self.repeat(rules.clone()) {
                 tracing::debug!(%error, "the firewall rules of forwarding will not survive a flush");
             }
@@ -112,7 +113,7 @@ impl Divert {
         if self.exists()
             && let Err(why) = nft::run(&format!("delete table inet {}\n", self.table))
         {
-            tracing::warn!(why, "cannot remove the firewall rules of forwarding");
+            tracing::warn!(%why, "cannot remove the firewall rules of forwarding");
         }
     }
 

@@ -105,7 +105,7 @@ impl Gate {
         let uplink = rtnl.link(uplink_ifindex).map_err(at_uplink)?;
 
         let mut fallback_reasons = Vec::new();
-        for level in levels_to_try(config.wanted, crate::sys::has_tcx()) {
+        for level in levels_to_try(config.wanted, crate::base::sys::has_tcx()) {
             let opened = match level {
                 FallbackLevel::Tcx | FallbackLevel::Clsact => {
                     BpfGate::open(config, &uplink, level).map(|gate| Backend::Bpf(Box::new(gate)))
@@ -118,7 +118,8 @@ impl Gate {
                     remove_other_levels(config, &uplink.name, level);
                     return Ok((Self { level, backend }, fallback_reasons));
                 }
-                Err(why) => {
+                Err(error) => {
+                    let why = error.to_string();
                     // Both BPF levels usually fail for the same reason: report it once.
                     fallback_reasons.retain(|known: &FallbackReason| known.why != why);
                     fallback_reasons.push(fallback_reason(level, why));
@@ -237,7 +238,7 @@ fn remove_other_levels(config: &GateConfig, uplink: &str, level: FallbackLevel) 
     if matches!(level, FallbackLevel::Nft | FallbackLevel::Lifetime)
         && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))
     {
-        tracing::warn!(why, "a BPF program of an earlier agent may still block addresses");
+        tracing::warn!(%why, "a BPF program of an earlier agent may still block addresses");
     }
     if level != FallbackLevel::Nft {
         NftGate::remove(&config.instance, config.uplink_ifindex);

@@ -10,11 +10,11 @@
 //! **Invariant.** An address's slot never changes while it is gated, and its expiry is overwritten in
 //! place: see `bpf/gate.bpf.c` for why.
 
-use super::bpffs;
-use super::bpffs::{Key, chain, key};
+use super::bpffs::{Key, key};
 use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
 use super::host_addresses::HostAddresses;
-use crate::sys::{TCX_EGRESS, TCX_INGRESS, attached_programs};
+use super::{KernelError, bpffs};
+use crate::base::sys::{TCX_EGRESS, TCX_INGRESS, attached_programs};
 use crate::vip::rtnl::Link;
 use aya::{
     Ebpf, EbpfLoader,
@@ -61,12 +61,16 @@ pub(super) struct BpfGate {
 
 impl BpfGate {
     /// Loads, adopts the maps of an earlier run, gates the addresses, then attaches.
-    pub(super) fn open(config: &GateConfig, uplink: &Link, level: FallbackLevel) -> Result<Self, String> {
+    pub(super) fn open(
+        config: &GateConfig,
+        uplink: &Link,
+        level: FallbackLevel,
+    ) -> Result<Self, KernelError> {
         if !uplink.ethernet {
-            return Err(format!("{} is not an Ethernet interface", uplink.name));
+            return Err(KernelError::NotEthernet(uplink.name.clone()));
         }
-        let directory = bpffs::directory(&config.instance, config.uplink_ifindex)
-            .map_err(|error| format!("/sys/fs/bpf cannot be used ({error})"))?;
+        let directory =
+            bpffs::directory(&config.instance, config.uplink_ifindex).map_err(KernelError::Bpffs)?;
         let is_final =
             u32::from(level == FallbackLevel::Tcx && has_orphans(config, &uplink.name, &directory));
         let mut loader = EbpfLoader::new();
@@ -76,14 +80,19 @@ impl BpfGate {
         }
         let mut object = loader
             .load(OBJECT)
-            .map_err(|error| format!("cannot load the gate program ({})", chain(&error)))?;
+            .map_err(|error| KernelError::Load { what: "gate program", source: error.into() })?;
         let mut gate = Self::adopt(&mut object)?;
         for address in &config.addresses {
-            gate.watch(*address).map_err(|error| error.to_string())?;
+            gate.watch(*address).map_err(|error| KernelError::Watch(error.into()))?;
         }
         for (side, program) in SIDES {
-            attach(&mut object, &directory, &uplink.name, level, side, program)
-                .map_err(|why| format!("cannot attach the gate program to {} ({why})", uplink.name))?;
+            attach(&mut object, &directory, &uplink.name, level, side, program).map_err(|error| {
+                KernelError::Attach {
+                    what: "gate program",
+                    uplink: uplink.name.clone(),
+                    source: error.into(),
+                }
+            })?;
         }
         if let Err(error) = record_ids(config, &object) {
             tracing::warn!(%error, "cannot record the IDs of the gate's BPF programs");
@@ -92,25 +101,24 @@ impl BpfGate {
         match level {
             FallbackLevel::Tcx => detach_clsact(&uplink.name),
             FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
-                unpin_links(&directory)
-                    .map_err(|error| format!("cannot remove an earlier tcx attachment ({error})"))?
+                unpin_links(&directory).map_err(KernelError::Detach)?
             }
         }
         Ok(gate)
     }
 
-    fn adopt(object: &mut Ebpf) -> Result<Self, String> {
-        let mut take = |name: &str| object.take_map(name).ok_or(format!("no map {name} in the object"));
+    fn adopt(object: &mut Ebpf) -> Result<Self, KernelError> {
+        let mut take =
+            |name: &str| object.take_map(name).ok_or_else(|| KernelError::NotInObject(name.into()));
         let [slots, expiries, ports, host_addresses] =
             [take(SLOTS)?, take(EXPIRIES)?, take(PORTS)?, take(HOMES)?];
-        let slots: HashMap<_, Key, u32> = slots.try_into().map_err(|error| chain(&error))?;
-        let expiries = expiries.try_into().map_err(|error| chain(&error))?;
-        let ports = ports.try_into().map_err(|error| chain(&error))?;
-        let host_addresses =
-            Some(HostAddresses::adopt(host_addresses.try_into().map_err(|error| chain(&error))?));
+        let slots: HashMap<_, Key, u32> = slots.try_into()?;
+        let expiries = expiries.try_into()?;
+        let ports = ports.try_into()?;
+        let host_addresses = Some(HostAddresses::adopt(host_addresses.try_into()?));
         let mut table = BTreeMap::new();
         for entry in slots.iter() {
-            let (key, slot) = entry.map_err(|error| chain(&error))?;
+            let (key, slot) = entry?;
             table.insert(Ipv6Addr::from(key).to_canonical(), slot);
         }
         Ok(Self { slots, expiries, ports, host_addresses, table })
@@ -178,7 +186,7 @@ impl BpfGate {
     }
 
     /// Takes attachments and maps of `instance` on one interface out of the kernel.
-    pub(super) fn remove(instance: &str, ifindex: u32, uplink: Option<&str>) -> Result<(), String> {
+    pub(super) fn remove(instance: &str, ifindex: u32, uplink: Option<&str>) -> Result<(), KernelError> {
         if let Some(uplink) = uplink {
             detach_clsact(uplink);
         }
@@ -189,12 +197,12 @@ impl BpfGate {
         // The kernel detaches an unpinned link asynchronously. Empty the map so that it blocks nothing
         // meanwhile.
         if let Err(why) = empty(&map_path(&directory, SLOTS)) {
-            tracing::debug!(why, "no addresses to take out of the gate");
+            tracing::debug!(%why, "no addresses to take out of the gate");
         }
         unpin_links(&directory)
             .and_then(|()| MAPS.iter().try_for_each(|map| bpffs::unpin(&map_path(&directory, map))))
             .and_then(|()| std::fs::remove_dir(&directory))
-            .map_err(|error| format!("removing {}: {error}", directory.display()))
+            .map_err(|source| KernelError::Unpin { directory: directory.clone(), source })
     }
 
     fn free_slot(&self) -> Option<u32> {
@@ -217,10 +225,10 @@ fn attach(
     level: FallbackLevel,
     side: TcAttachType,
     name: &str,
-) -> Result<(), String> {
-    let program = object.program_mut(name).ok_or("not in the object")?;
-    let program: &mut SchedClassifier = program.try_into().map_err(|error| chain(&error))?;
-    program.load().map_err(|error| chain(&error))?;
+) -> Result<(), KernelError> {
+    let program = object.program_mut(name).ok_or_else(|| KernelError::NotInObject(name.into()))?;
+    let program: &mut SchedClassifier = program.try_into()?;
+    program.load()?;
     match level {
         FallbackLevel::Tcx => attach_tcx(program, &directory.join(name), uplink, side),
         FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
@@ -234,39 +242,37 @@ fn attach_tcx(
     pin: &Path,
     uplink: &str,
     side: TcAttachType,
-) -> Result<(), String> {
+) -> Result<(), KernelError> {
     if let Ok(pinned) = PinnedLink::from_pin(pin) {
-        let link: SchedClassifierLink = FdLink::from(pinned).try_into().map_err(|error| chain(&error))?;
+        let link: SchedClassifierLink = FdLink::from(pinned).try_into()?;
         if program.attach_to_link(link).is_ok() {
             return Ok(());
         }
         // The interface that it was attached to is gone, and the link with it.
-        bpffs::unpin(pin).map_err(|error| error.to_string())?;
+        bpffs::unpin(pin)?;
     }
     let first = TcAttachOptions::TcxOrder(LinkOrder::first());
-    let id = program.attach_with_options(uplink, side, first).map_err(|error| chain(&error))?;
-    let link = program.take_link(id).map_err(|error| chain(&error))?;
-    let link: FdLink = link.try_into().map_err(|error| chain(&error))?;
-    link.pin(pin).map(drop).map_err(|error| chain(&error))
+    let id = program.attach_with_options(uplink, side, first)?;
+    let link = program.take_link(id)?;
+    let link: FdLink = link.try_into()?;
+    link.pin(pin).map(drop).map_err(Into::into)
 }
 
-fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> Result<(), String> {
+fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> Result<(), KernelError> {
     // The qdisc may already exist. Any other failure also makes attaching fail.
     let _ = tc::qdisc_add_clsact(uplink);
     let replaced = SchedClassifierLink::attached(uplink, side, PRIORITY, HANDLE, None)
-        .map_err(|error| error.to_string())
-        .and_then(|link| program.attach_to_link(link).map_err(|error| chain(&error)));
+        .map_err(KernelError::from)
+        .and_then(|link| Ok(program.attach_to_link(link)?));
     let id = match replaced {
         Ok(id) => id,
         Err(_) => {
             let place = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
-            program
-                .attach_with_options(uplink, side, TcAttachOptions::Netlink(place))
-                .map_err(|error| chain(&error))?
+            program.attach_with_options(uplink, side, TcAttachOptions::Netlink(place))?
         }
     };
     // Dropping the link would detach the filter, which has to outlive this process. It owns no memory.
-    std::mem::forget(program.take_link(id).map_err(|error| chain(&error))?);
+    std::mem::forget(program.take_link(id)?);
     Ok(())
 }
 
@@ -323,11 +329,11 @@ fn unpin_links(directory: &Path) -> io::Result<()> {
     SIDES.iter().try_for_each(|(_, name)| bpffs::unpin(&directory.join(name)))
 }
 
-fn empty(slots: &Path) -> Result<(), String> {
-    let map = MapData::from_pin(slots).and_then(Map::from_map_data).map_err(|error| chain(&error))?;
-    let mut slots: HashMap<_, Key, u32> = map.try_into().map_err(|error| chain(&error))?;
+fn empty(slots: &Path) -> Result<(), KernelError> {
+    let map = MapData::from_pin(slots).and_then(Map::from_map_data)?;
+    let mut slots: HashMap<_, Key, u32> = map.try_into()?;
     let keys: Vec<Key> = slots.keys().flatten().collect();
-    keys.iter().try_for_each(|key| slots.remove(key)).map_err(|error| chain(&error))
+    keys.iter().try_for_each(|key| slots.remove(key)).map_err(Into::into)
 }
 
 fn map_path(directory: &Path, map: &str) -> PathBuf {

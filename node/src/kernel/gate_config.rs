@@ -69,6 +69,8 @@ impl fmt::Display for FallbackLevel {
 
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
+    #[error("this node has no lease gate")]
+    Absent,
     /// The uplink cannot be gated at all.
     #[error("cannot install the lease gate on interface {ifindex}: {source}")]
     Uplink { ifindex: u32, source: RtnlError },
@@ -92,14 +94,14 @@ pub enum GateError {
     Ports(FallbackLevel),
     /// nft failed; the address closes by itself when its element runs out.
     #[error("nft: {0}; the address closes by itself at its last expiry, check `nft list ruleset`")]
-    Nft(String),
+    Nft(super::NftError),
     /// The nft helper does not keep up; the address closes by itself at its last expiry.
     #[error("the nft helper is busy; the address closes by itself at its last expiry")]
     Busy,
     #[error(
         "a part of the gate remains ({0}); it blocks its addresses until it is removed or the host restarts"
     )]
-    Remains(String),
+    Remains(super::KernelError),
     #[error("cannot close {address} by removing it: {source}")]
     Remove { address: IpAddr, source: RtnlError },
 }

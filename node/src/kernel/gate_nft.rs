@@ -9,11 +9,10 @@
 //! slack. The one exception is a freeze of both the helper and nft in between.
 
 use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
-use crate::{
-    nft::{list, run},
-    sys::now,
-    vip::rtnl::Link,
-};
+use super::{KernelError, nft};
+use crate::base::sys::now;
+use crate::nft::{list, run};
+use crate::vip::rtnl::Link;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -58,17 +57,14 @@ enum Request {
     Run {
         address: IpAddr,
         script: String,
-        answer: SyncSender<Result<(), String>>,
+        answer: SyncSender<Result<(), nft::Error>>,
     },
 }
 
 impl NftGate {
-    pub(super) fn open(config: &GateConfig, uplink: &Link) -> Result<Self, String> {
+    pub(super) fn open(config: &GateConfig, uplink: &Link) -> Result<Self, KernelError> {
         let table = table(&config.instance, config.uplink_ifindex);
-        let gated = config.addresses.iter().try_fold(String::new(), |mut text, address| {
-            write!(text, "{}", add_gated(&table, *address)).map(|()| text)
-        });
-        let gated = gated.map_err(|error| error.to_string())?;
+        let gated: String = config.addresses.iter().map(|address| add_gated(&table, *address)).collect();
         // Keep an earlier run's sets and live elements; rewrite only the rules.
         let script = format!("{}{gated}", ruleset(&table, &uplink.name));
         if run(&script).is_err() {
@@ -80,7 +76,7 @@ impl NftGate {
         thread::Builder::new()
             .name("stead-nft-gate".into())
             .spawn(move || run_helper(&helper_table, &requests))
-            .map_err(|error| format!("cannot start the nft thread ({error})"))?;
+            .map_err(KernelError::Thread)?;
         Ok(Self { table, watched: config.addresses.iter().copied().collect(), helper })
     }
 
@@ -129,12 +125,12 @@ impl NftGate {
     pub(super) fn remove(instance: &str, ifindex: u32) {
         let table = table(instance, ifindex);
         if let Err(why) = run(&format!("delete table {table}\n")) {
-            tracing::debug!(why, "no nft gate to remove");
+            tracing::debug!(%why, "no nft gate to remove");
         }
     }
 
     /// Removes the tables of all uplinks.
-    pub(super) fn remove_all(instance: &str) -> Result<(), String> {
+    pub(super) fn remove_all(instance: &str) -> Result<(), KernelError> {
         let Ok(tables) = list(&["list", "tables", "netdev"]) else { return Ok(()) };
         let ours = format!("{}_", prefix(instance));
         let named = |line: &str| line.trim().strip_prefix("table netdev ").map(str::to_owned);
@@ -156,7 +152,9 @@ impl NftGate {
     fn request(&self, request: Request) -> Result<(), GateError> {
         self.helper.try_send(request).map_err(|error| match error {
             TrySendError::Full(_) => GateError::Busy,
-            TrySendError::Disconnected(_) => GateError::Nft("the helper thread is gone".into()),
+            TrySendError::Disconnected(_) => {
+                GateError::Nft(nft::Error::Refused("the helper thread is gone".into()))
+            }
         })
     }
 }
@@ -181,14 +179,14 @@ fn run_helper(table: &str, requests: &Receiver<Request>) {
         }
         for (address, until) in opens {
             if let Err(why) = open_until(table, address, until) {
-                tracing::warn!(%address, why, "cannot extend the lease in nft: the address will be blocked at its previous expiry");
+                tracing::warn!(%address, %why, "cannot extend the lease in nft: the address will be blocked at its previous expiry");
             }
         }
     }
 }
 
 /// Replaces the live element, again if nft was so slow that the address would stay open too long.
-fn open_until(table: &str, address: IpAddr, until: Instant) -> Result<(), String> {
+fn open_until(table: &str, address: IpAddr, until: Instant) -> Result<(), nft::Error> {
     let slack = Span::from_ms(FallbackLevel::Nft.slack_ms());
     for _ in 0..3 {
         let start = now();

@@ -2,7 +2,8 @@
 //!
 //! **Invariant.** An address missing from the map is not gated, so the map is updated every second.
 
-use super::bpffs::{Key, chain, key};
+use super::KernelError;
+use super::bpffs::{Key, key};
 use aya::maps::{HashMap, MapData};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,19 +33,19 @@ impl HostAddresses {
     ///
     /// # Errors
     /// A kernel error; the map may then be partly updated.
-    pub fn follow(&mut self, own: &BTreeSet<IpAddr>, friends: &BTreeSet<IpAddr>) -> Result<(), String> {
+    pub fn follow(&mut self, own: &BTreeSet<IpAddr>, friends: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
         let friends = friends.iter().map(|address| (*address, FRIEND));
         let wanted: BTreeMap<IpAddr, u32> =
             friends.chain(own.iter().map(|address| (*address, HOME))).collect();
         let gone: Vec<IpAddr> =
             self.known.keys().filter(|address| !wanted.contains_key(address)).copied().collect();
         for address in gone {
-            self.map.remove(&key(address)).map_err(|error| chain(&error))?;
+            self.map.remove(&key(address))?;
             self.known.remove(&address);
         }
         for (address, what) in wanted {
             if self.known.get(&address) != Some(&what) {
-                self.map.insert(key(address), what, 0).map_err(|error| chain(&error))?;
+                self.map.insert(key(address), what, 0)?;
                 self.known.insert(address, what);
             }
         }

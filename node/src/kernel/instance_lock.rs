@@ -6,7 +6,7 @@
 //! **Invariant.** An unprivileged user cannot lock an agent out. Any user can bind the name, so unless its
 //! owner is root or our own user, the lock counts as acquired.
 
-use crate::sys::listener_of;
+use crate::base::sys::listener_of;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::{fmt, io, thread, time::Duration};
 

@@ -9,6 +9,7 @@
 
 pub(crate) mod bpffs;
 pub(crate) mod divert;
+mod error;
 pub mod gate;
 mod gate_bpf;
 mod gate_config;
@@ -24,3 +25,6 @@ pub(crate) mod sock_diag;
 // The paths of earlier releases.
 #[doc(hidden)]
 pub use {host_addresses as homes, reset_rule as refusal};
+
+pub use error::KernelError;
+pub use nft::Error as NftError;

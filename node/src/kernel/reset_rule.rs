@@ -29,7 +29,7 @@ impl ResetRule {
     ///
     /// # Errors
     /// nft's error message.
-    pub fn ensure_installed(&mut self) -> Result<(), String> {
+    pub fn ensure_installed(&mut self) -> Result<(), nft::Error> {
         let is_installed = self.kernel.as_mut().is_some_and(|kernel| {
             kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 0)
         });
@@ -39,7 +39,7 @@ impl ResetRule {
     /// Removes the rule if it exists.
     pub(super) fn remove(instance: &str) {
         if let Err(why) = nft::run(&format!("delete table inet {}\n", table(instance))) {
-            tracing::debug!(why, "no TCP reset rule to remove");
+            tracing::debug!(%why, "no TCP reset rule to remove");
         }
     }
 }

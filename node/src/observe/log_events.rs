@@ -53,7 +53,7 @@ log_events! {
     COPY_REFUSED = "copy-refused": "this machine was refused, because another one with its key is connected",
     ELECTION = "election": "a majority has lost contact with the leader: this server starts an election",
     LEADER_FOUND = "leader-found": "this server follows a new leader, or leads",
-    STATE_REBUILT = "state-rebuilt": "this server's data differed from that of the others, and was replaced by theirs",
+    STATE_RELOADED = "state-rebuilt": "this server's data differed from that of the others, and was replaced by theirs",
     ORDER_COMMITTED = "order-committed": "an operator's change that this server received is stored",
     NODE_ISOLATED = "node-cut-off": "this server has isolated another one",
     NODE_FENCED = "node-fenced": "this server fences an isolated one",

@@ -13,7 +13,7 @@ use stead_proto::outside::Front;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::ciphers;
+use crate::base::ciphers;
 
 /// Checks the server's certificate for `name`. The caller sets the deadline.
 pub(super) async fn of(stream: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Front {

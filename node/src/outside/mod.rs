@@ -17,8 +17,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use stead_proto::features::access::{AccessCheck, AccessResult};
 use stead_proto::health::Probed;
-use stead_proto::outside::{AccessCheck, AccessResult};
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::service::StatusRange;
 use stead_proto::sign::SecretKey;

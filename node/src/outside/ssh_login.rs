@@ -8,8 +8,9 @@ use std::io;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-use stead_proto::host::access::{LOGIN_ANSWER, LoginResult, ssh_key};
+use stead_proto::features::access::{LOGIN_ANSWER, LoginResult};
 use stead_proto::outside::HostKey;
+use stead_proto::report::outside::ssh_key;
 use stead_proto::sign::SecretKey;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 
 use super::ssh::{Exchanged, exchange};
 use super::ssh_packet::{Cipher, Fields, malformed, put, read, send};
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 
 /// For each half: up to the wrong key, and the login itself. A user session may take seconds to start.
 const WITHIN: Duration = Duration::from_secs(20);

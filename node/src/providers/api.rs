@@ -11,7 +11,7 @@ use serde_json::Value;
 use ureq::http::{Method, Request, StatusCode, request::Builder};
 use zeroize::Zeroizing;
 
-use crate::web;
+use crate::base::{secret_file, web};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// A page of records is far below this.
@@ -31,6 +31,18 @@ pub enum Failure {
     /// Permanent until the operator acts. The text says what to change.
     #[error("{0}")]
     Refused(String),
+}
+
+impl From<tokio::task::JoinError> for Failure {
+    fn from(crash: tokio::task::JoinError) -> Self {
+        Self::Transient(crash.to_string())
+    }
+}
+
+impl From<secret_file::Error> for Failure {
+    fn from(error: secret_file::Error) -> Self {
+        Self::Refused(error.to_string())
+    }
 }
 
 /// An authenticated client for one service.
@@ -79,8 +91,8 @@ impl Api {
         url: Option<&str>,
         token_file: &str,
     ) -> Result<Self, Failure> {
-        let bearer = format!("Bearer {}", *token(token_file).map_err(Failure::Refused)?);
-        Self::connect((name, own), url, token_file, TIMEOUT, Header("authorization", bearer.into()))
+        let bearer = format!("Bearer {}", *token(token_file)?);
+        Self::connect(name, own, url, token_file, TIMEOUT, Header("authorization", bearer.into()))
     }
 
     /// As [`Self::open`], with basic authentication (`USER:PASSWORD` in the file) and a custom timeout.
@@ -91,14 +103,15 @@ impl Api {
         token_file: &str,
         within: Duration,
     ) -> Result<Self, Failure> {
-        let both = token(token_file).map_err(Failure::Refused)?;
+        let both = token(token_file)?;
         let basic = format!("Basic {}", Base64::encode_string(both.as_bytes()));
-        Self::connect((name, own), url, token_file, within, Header("authorization", basic.into()))
+        Self::connect(name, own, url, token_file, within, Header("authorization", basic.into()))
     }
 
     /// As [`Self::open`], with credentials that the caller read from `token_file`.
     pub(crate) fn connect(
-        (name, own): (&'static str, &str),
+        name: &'static str,
+        own: &str,
         url: Option<&str>,
         token_file: &str,
         within: Duration,
@@ -136,8 +149,8 @@ impl Api {
             .uri(format!("{}{path}", self.url))
             .header("accept", "application/json");
         let request = self.credentials.sign(request, body.as_ref().map_or("", |(_, body)| body));
-        let (status, text) =
-            web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(transient)?;
+        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX)
+            .map_err(|error| transient(error.to_string()))?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
         let body = body.map_err(|_| transient(format!("the response ({status}) is not JSON")))?;
         self.classify(Answer { status, body })
@@ -223,18 +236,14 @@ pub(crate) fn unix_ms(time: &str) -> Option<u64> {
     time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The first non-empty line of a file, without byte order mark or surrounding whitespace.
-pub(crate) fn token(path: &str) -> Result<Zeroizing<String>, String> {
-    let text = crate::secret_file::read(path)?;
+pub(crate) fn token(path: &str) -> Result<Zeroizing<String>, secret_file::Error> {
+    let text = secret_file::read(path)?;
     let line = text.lines().map(str::trim).find(|line| !line.is_empty());
     let line =
         line.filter(|line| line.len() <= TOKEN_BYTES_MAX && line.bytes().all(|byte| byte.is_ascii_graphic()));
     line.map(|line| Zeroizing::new(line.to_owned()))
-        .ok_or_else(|| format!("{path}: the first line must contain only the token"))
+        .ok_or_else(|| secret_file::Error::invalid(path, "the first line must contain only the token"))
 }
 
 #[cfg(test)]
@@ -265,7 +274,7 @@ mod tests {
         }
         for text in ["", "\n", "my token is s3cret"] {
             std::fs::write(&path, text).unwrap();
-            let why = token(&path).unwrap_err();
+            let why = token(&path).unwrap_err().to_string();
             assert!(why.contains("first line") && !why.contains("s3cret"), "{why}");
         }
     }

@@ -9,8 +9,9 @@ use ring::{digest, hmac};
 use ureq::http::{Method, Request, StatusCode};
 use zeroize::Zeroizing;
 
-use crate::api::{Failure, hex, is_safe, setting};
-use crate::web;
+use crate::api::{Failure, is_safe, setting};
+use crate::base::text::hex;
+use crate::base::{secret_file, web};
 
 const TIMEOUT: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
@@ -59,8 +60,8 @@ impl Aws {
                 "requests to {url} would be sent in clear text: use https://"
             )));
         }
-        let text = crate::secret_file::read(file).map_err(Failure::Refused)?;
-        let key = Key::parse(file, &text).map_err(Failure::Refused)?;
+        let text = secret_file::read(file)?;
+        let key = Key::parse(file, &text)?;
         let (agent, scope) = (web::client(TIMEOUT), Scope { service, region: region.into() });
         Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
     }
@@ -102,8 +103,8 @@ impl Aws {
             .header("x-amz-date", &time)
             .header("authorization", authorization);
         let body = (!body.is_empty()).then_some(("application/xml", body));
-        let (status, text) =
-            web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(transient)?;
+        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX)
+            .map_err(|error| transient(error.to_string()))?;
         // IAM sends no XML declaration.
         if !text.trim_start().starts_with("<?xml") && !text.contains("xmlns=\"https://iam.amazonaws.com/") {
             return Err(transient(format!("the response ({status}) is not from AWS")));
@@ -155,16 +156,13 @@ impl Reply {
 
 impl Key {
     /// Parses the format of `~/.aws/credentials`, or `ID:SECRET`.
-    fn parse(file: &str, text: &str) -> Result<Self, String> {
+    fn parse(file: &str, text: &str) -> Result<Self, secret_file::Error> {
         let lines = || text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let pair = setting(text, "aws_access_key_id").zip(setting(text, "aws_secret_access_key"));
         let pair = pair.or_else(|| lines().find(|line| !line.is_empty())?.split_once(':'));
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (id, secret) = pair.filter(|(id, secret)| is_word(id) && is_word(secret)).ok_or_else(|| {
-            format!(
-                "{file}: no access key found; put ID:SECRET on the first line, or use the format of \
-                 ~/.aws/credentials"
-            )
+            secret_file::Error::invalid(file, "no access key found; put ID:SECRET on the first line, or use the format of ~/.aws/credentials")
         })?;
         Ok(Self { file: file.into(), id: id.into(), secret: Zeroizing::new(secret.into()) })
     }
@@ -237,7 +235,7 @@ pub(crate) fn escaped(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn key(text: &str) -> Result<(String, String), String> {
+    fn key(text: &str) -> Result<(String, String), secret_file::Error> {
         Key::parse("aws.key", text).map(|key| (key.id.clone(), key.secret.to_string()))
     }
 
@@ -264,15 +262,15 @@ mod tests {
 
     #[test]
     fn a_key_is_read_from_both_kinds_of_files() {
-        let both = Ok(("AKID".into(), "abc/+=".into()));
+        let both = Some(("AKID".into(), "abc/+=".into()));
         let file = "[default]\r\naws_access_key_id = AKID\r\naws_secret_access_key = abc/+=\r\n";
         for text in
             ["AKID:abc/+=", "\u{feff}AKID:abc/+=\r\n", file, &file.to_uppercase().replace("ABC", "abc")]
         {
-            assert_eq!(key(text), both, "{text}");
+            assert_eq!(key(text).ok(), both, "{text}");
         }
         for text in ["", "AKID", "my key is s3cret:s3cret"] {
-            let why = key(text).unwrap_err();
+            let why = key(text).unwrap_err().to_string();
             assert!(why.contains("ID:SECRET") && !why.contains("s3cret"), "{why}");
         }
     }

@@ -3,7 +3,6 @@
 pub(crate) mod api;
 pub(crate) mod aws;
 pub mod dns;
-pub mod fence;
 pub mod floating;
 pub(crate) mod hetzner;
 pub mod rdap;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
-use stead_proto::site::rebuild::{Account, ServerTemplate};
+use stead_proto::features::rebuild::spec::{Account, ServerTemplate};
 use ureq::http::{Method, StatusCode};
 
 use crate::api::{Api, Failure, items, text};
@@ -45,7 +45,7 @@ pub fn list(account: &Account) -> Result<Vec<Machine>, Failure> {
         machines.extend(listed.iter().map(|machine| provider.machine(machine)));
         let next = |pointer| {
             page.pointer(pointer)
-                .filter(|it| !it.is_null())
+                .filter(|value| !value.is_null())
                 .map(|_| format!("per_page=50&page={}", number + 1))
         };
         let next = match provider {
@@ -144,7 +144,8 @@ impl Provider {
         match self {
             Self::DigitalOcean => {
                 let is_there = |listed: &Value| {
-                    text(listed, "/slug") == Some(region) && items(listed, "/sizes").any(|it| it == size)
+                    text(listed, "/slug") == Some(region)
+                        && items(listed, "/sizes").any(|offered| offered == size)
                 };
                 Ok(items(&api.read("/v2/regions?per_page=200")?, "/regions").any(is_there))
             }
@@ -172,7 +173,7 @@ impl Provider {
         let (name, addresses, is_locked): (_, Vec<_>, _) = match self {
             Self::DigitalOcean => {
                 let networks = items(listed, "/networks/v4").chain(items(listed, "/networks/v6"));
-                ("/name", networks.map(|it| text(it, "/ip_address")).collect(), is_set("/locked"))
+                ("/name", networks.map(|network| text(network, "/ip_address")).collect(), is_set("/locked"))
             }
             Self::Hetzner => {
                 let is_blocked = is_set("/public_net/ipv4/blocked") || is_set("/public_net/ipv6/blocked");

@@ -3,7 +3,7 @@
 //! **Invariant.** However the probe ends, no process of the command's group survives it.
 
 use super::output::Tail;
-use super::process::Group;
+use super::process::start_check;
 use super::start_failure;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -20,7 +20,7 @@ const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Runs `command` to its end. Cancelling kills it and all that it started.
 pub(crate) async fn run(command: &[String]) -> io::Result<Probed> {
-    let (mut group, mut output) = match Group::check(command) {
+    let (mut group, mut output) = match start_check(command) {
         Ok(started) => started,
         Err(error) => {
             let program = command.first().map_or("", String::as_str);
@@ -37,7 +37,7 @@ pub(crate) async fn run(command: &[String]) -> io::Result<Probed> {
         () = reading => {}
     }
     group.kill();
-    let status = group.reap().await?;
+    let status = group.wait().await?;
     if !status.success() {
         // Output may remain in the pipe. EOF comes at once, unless a daemon inherited the pipe.
         let _ = timeout(FINAL_OUTPUT_TIMEOUT, read(&mut output, &mut tail)).await;

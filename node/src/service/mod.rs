@@ -11,6 +11,7 @@
 //! agent.
 
 pub(crate) mod dial;
+mod dry_run;
 pub(crate) mod exec;
 mod find_listener;
 pub(crate) mod http;
@@ -23,10 +24,9 @@ mod runner;
 pub(crate) mod start_failure;
 mod systemd;
 pub(crate) mod tls;
-mod trial;
 
+pub use dry_run::try_checks;
 pub use find_listener::EndpointPorts;
-pub use trial::try_checks;
 
 use runner::{Control, Runner};
 use std::collections::BTreeMap;
@@ -198,16 +198,30 @@ fn now() -> Instant {
     let part = |value: i64| u64::try_from(value).expect("time since boot is not negative");
     Instant::from_ns(part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec))
 }
+/// Why a command of the operator has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    #[error(transparent)]
+    Start(#[from] std::io::Error),
+    #[error("the command did not run")]
+    NotRun,
+    /// Its status, and the end of its output.
+    #[error("{0}")]
+    Failed(String),
+    #[error("timed out after {} s", .0.as_secs())]
+    Timeout(Duration),
+}
+
 /// Runs `command` without a shell. Kills its process group after `within`.
 ///
 /// # Errors
 /// Why it did not exit with status 0, with the end of its output.
-pub(crate) async fn run_to_end(command: &[String], within: Duration) -> Result<(), String> {
+pub(crate) async fn run_to_end(command: &[String], within: Duration) -> Result<(), CommandError> {
     match tokio::time::timeout(within, exec::run(command)).await {
         Ok(Ok(Probed::Ok)) => Ok(()),
-        Ok(Ok(Probed::Bad(why))) => Err(why),
-        Ok(Ok(Probed::Refused | Probed::Timeout)) => Err("the command did not run".into()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("timed out after {} s", within.as_secs())),
+        Ok(Ok(Probed::Bad(why))) => Err(CommandError::Failed(why)),
+        Ok(Ok(Probed::Refused | Probed::Timeout)) => Err(CommandError::NotRun),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => Err(CommandError::Timeout(within)),
     }
 }

@@ -66,13 +66,13 @@ async fn run(check: &Check, fronts: &EndpointPorts) -> io::Result<(Probed, Optio
     match check {
         Check::Http { path, host, expect, tls, socket: Some(socket), .. } => {
             let stream = UnixStream::connect(socket).await?;
-            let probed = page(stream, *tls, (path, host.as_deref()), *expect).await?;
+            let probed = page(stream, *tls, path, host.as_deref(), *expect).await?;
             Ok((probed, Some(Location::Socket(socket.clone()))))
         }
         Check::Http { port, path, host, expect, tls, socket: None } => {
             match find(*port, fronts, connect).await? {
                 Found::Answers(stream, at) => {
-                    let probed = page(stream, *tls, (path, host.as_deref()), *expect).await?;
+                    let probed = page(stream, *tls, path, host.as_deref(), *expect).await?;
                     Ok((probed, Some(Location::Port(at))))
                 }
                 silent @ (Found::Waits(_) | Found::Elsewhere(_)) => Ok(evaluate_listener(&silent)),
@@ -106,7 +106,8 @@ fn evaluate_listener<T>(found: &Found<T>) -> (Probed, Option<Location>) {
 async fn page(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     has_tls: bool,
-    (path, host): (&str, Option<&str>),
+    path: &str,
+    host: Option<&str>,
     expect: StatusRange,
 ) -> io::Result<Probed> {
     let request = http::request(path, host);

@@ -5,8 +5,9 @@
 //! and, [`GRACE`](super::process::GRACE) later, SIGKILL. If a command exits by itself its children are left
 //! running: they may be daemons.
 
-use super::process::{GRACE, Group};
+use super::process::start_service;
 use super::{Children, systemd};
+use crate::base::program::{GRACE, Program};
 use crate::log_events;
 use std::time::Duration;
 use stead_proto::id::Name;
@@ -43,7 +44,7 @@ pub(super) struct RestartRequest {
 struct RestartTask {
     service: Name,
     /// The running command and its start time.
-    group: Option<(Group, Instant)>,
+    group: Option<(Program, Instant)>,
 }
 
 impl Restarter {
@@ -98,7 +99,7 @@ impl RestartTask {
         }
         self.stop().await;
         let command = command(how);
-        match Group::start(&command, &self.service) {
+        match start_service(&command, &self.service) {
             Ok(group) => {
                 tracing::info!(
                     event = %log_events::SERVICE_RESTARTED,
@@ -123,7 +124,7 @@ impl RestartTask {
 
     async fn reap(&mut self) {
         let Some((mut group, _)) = self.group.take() else { return };
-        match group.reap().await {
+        match group.wait().await {
             Ok(status) if status.success() => {
                 tracing::debug!(service = %self.service, "the restart command finished")
             }
@@ -135,7 +136,7 @@ impl RestartTask {
     }
 }
 
-async fn ended(group: Option<&mut (Group, Instant)>) {
+async fn ended(group: Option<&mut (Program, Instant)>) {
     match group {
         Some((group, _)) => group.ended().await,
         None => std::future::pending().await,

@@ -1,10 +1,10 @@
 //! Reads a systemd unit's state before a restart.
 
+use crate::base::program;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::process::Command;
-use tokio::time::timeout;
 
 /// systemd answers within milliseconds unless it is busy.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -13,11 +13,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 pub(super) async fn time_since_start(unit: &str) -> Option<Duration> {
     const PROPERTIES: &str = "--property=ActiveState,SubState,StateChangeTimestampMonotonic";
     let mut command = Command::new("systemctl");
-    command.args(["show", PROPERTIES, "--", unit]).kill_on_drop(true);
-    let shown = timeout(ANSWER_WITHIN, command.output()).await.ok()?.ok()?;
+    command.args(["show", PROPERTIES, "--", unit]);
+    let shown = program::run(&mut command, "", ANSWER_WITHIN).await.ok()?;
     let now = clock_gettime(ClockId::Monotonic);
     let now = Duration::new(now.tv_sec.try_into().ok()?, now.tv_nsec.try_into().ok()?);
-    read(&String::from_utf8_lossy(&shown.stdout), now)
+    read(&shown.stdout, now)
 }
 
 fn read(shown: &str, now: Duration) -> Option<Duration> {

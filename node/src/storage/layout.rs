@@ -117,8 +117,8 @@ pub(super) fn create(
     for part in MOVED_FIRST.into_iter().chain([UNFINISHED]) {
         remove_all(&dir.join(part))?;
     }
-    fs::create_dir(&unfinished).map_err(|e| io("create the directory", e))?;
-    fs::create_dir(snapshot_dir(&unfinished)).map_err(|e| io("create the snapshot directory", e))?;
+    fs::create_dir(&unfinished).map_err(|error| io("create the directory", error))?;
+    fs::create_dir(snapshot_dir(&unfinished)).map_err(|error| io("create the snapshot directory", error))?;
     write_durably(&layout_file(&unfinished), owner.file().as_bytes())?;
     fill(&unfinished)?;
     sync_dir(&snapshot_dir(&unfinished))?;
@@ -149,7 +149,7 @@ fn make_dir(dir: &Path) -> Result<(), StoreError> {
     if dir.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(dir).map_err(|e| StoreError::io("create the directory", dir, e))?;
+    fs::create_dir_all(dir).map_err(|error| StoreError::io("create the directory", dir, error))?;
     match dir.parent() {
         Some(parent) if parent.as_os_str().is_empty() => sync_dir(Path::new(".")),
         Some(parent) => sync_dir(parent),
@@ -196,13 +196,15 @@ pub(super) fn verify(dir: &Path, owner: Owner) -> Result<(), StoreError> {
     if lines.next() != Some(TITLE) {
         return Err(lost("it does not begin with \"stead store\""));
     }
-    let format = lines.next().and_then(|line| line.strip_prefix("format ")).and_then(|n| n.parse().ok());
+    let format =
+        lines.next().and_then(|line| line.strip_prefix("format ")).and_then(|value| value.parse().ok());
     let format: u32 = format.ok_or_else(|| lost("the format version is missing"))?;
     if format > FORMAT {
         return Err(StoreError::Newer { file, format, known: FORMAT });
     }
-    let cluster = lines.next().and_then(|line| line.strip_prefix("cluster ")).and_then(|n| n.parse().ok());
-    let node = lines.next().and_then(|line| line.strip_prefix("node ")).and_then(|n| n.parse().ok());
+    let cluster =
+        lines.next().and_then(|line| line.strip_prefix("cluster ")).and_then(|value| value.parse().ok());
+    let node = lines.next().and_then(|line| line.strip_prefix("node ")).and_then(|value| value.parse().ok());
     let (Some(cluster), Some(node), None) = (cluster, node, lines.next()) else {
         return Err(lost("the mesh or node ID is missing or invalid"));
     };

@@ -305,7 +305,7 @@ fn identity(owner: Owner) -> Vec<u8> {
 /// Fills the directory of a new store: the engine with the identity in it, and the reserve.
 fn initialize(dir: &Path, owner: Owner) -> Result<(), StoreError> {
     let engine = layout::engine_dir(dir);
-    fs::create_dir(&engine).map_err(|e| StoreError::io("create the directory", &engine, e))?;
+    fs::create_dir(&engine).map_err(|error| StoreError::io("create the directory", &engine, error))?;
     let db = start(&engine)?;
     let put = || {
         apply(&db, &Op::Put(Tree::Store, IDENTITY_KEY.to_vec(), identity(owner)))?;
@@ -351,8 +351,8 @@ fn open_engine(dir: &Path) -> Result<Engine, StoreError> {
     require(&engine.join("conf"))?;
     remove_unfinished_index(&engine)?;
     let db = start(&engine)?;
-    let file = File::open(&file_path).map_err(|e| StoreError::io("open", &file_path, e))?;
-    file.sync_all().map_err(|e| StoreError::io("sync", &file_path, e))?;
+    let file = File::open(&file_path).map_err(|error| StoreError::io("open", &file_path, error))?;
+    file.sync_all().map_err(|error| StoreError::io("sync", &file_path, error))?;
     layout::sync_dir(&engine)?;
     Ok(Engine::Open { db, file })
 }
@@ -408,7 +408,8 @@ impl EngineError {
 fn apply(db: &sled::Db, op: &Op) -> Result<(), EngineError> {
     match op {
         Op::Put(tree, key, value) => {
-            let parts = record::seal(*tree, key, value).map_err(|e| EngineError::Broken(e.to_string()))?;
+            let parts =
+                record::seal(*tree, key, value).map_err(|error| EngineError::Broken(error.to_string()))?;
             if parts.len() > 1 {
                 remove(db, *tree, key)?;
             }
@@ -422,7 +423,7 @@ fn apply(db: &sled::Db, op: &Op) -> Result<(), EngineError> {
 }
 
 fn remove(db: &sled::Db, tree: Tree, key: &[u8]) -> Result<(), EngineError> {
-    let place = |part| record::place(tree, key, part).map_err(|e| EngineError::Broken(e.to_string()));
+    let place = |part| record::place(tree, key, part).map_err(|error| EngineError::Broken(error.to_string()));
     db.remove(place(0)?)?;
     let rest: BTreeSet<_> =
         db.range(place(1)?..=place(u16::MAX)?).keys().collect::<Result<_, sled::Error>>()?;

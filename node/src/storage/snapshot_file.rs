@@ -4,7 +4,7 @@
 //! synced, renamed, and its directory synced. Names are never used twice, and they sort by age.
 
 use super::StoreError;
-use super::layout::{sync_dir, write_durably};
+use crate::base::replace::{self, Replacement};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,11 +24,8 @@ pub(super) fn put(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StoreError
     let mut content = MAGIC.to_vec();
     content.extend_from_slice(&digest(name, bytes));
     content.extend_from_slice(bytes);
-    write_durably(&unfinished, &content).inspect_err(|_| {
-        let _ = fs::remove_file(&unfinished);
-    })?;
-    fs::rename(&unfinished, &path).map_err(|source| StoreError::io("rename the snapshot", &path, source))?;
-    sync_dir(dir)?;
+    let written = Replacement::by_way_of(unfinished, &path).write(replace::PUBLIC, content.as_slice());
+    written.map_err(|source| StoreError::io("write the snapshot", &path, source))?;
     remove_all_but(dir, &path)
 }
 

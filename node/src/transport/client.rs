@@ -7,7 +7,7 @@ use super::profile::Profile;
 use super::send::exchange;
 use super::tls::Accept;
 use super::{Refusal, TransportError, tls, wire};
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use bytes::Bytes;
 use quinn::{ClientConfig, Connection, Endpoint, Side};
 use std::io;

@@ -4,7 +4,6 @@
 //! node can reset its peers' old connections at once. With random keys, peers would wait for the idle timeout
 //! (measured: 2 s instead of 0.2 s).
 
-use super::TransportError;
 use super::addresses::canonical;
 use super::core::Core;
 use super::counters::Refusal;
@@ -15,8 +14,8 @@ use super::links::Live;
 use super::plane::Plane;
 use super::profile::Profile;
 use super::serve::serve;
-use super::{tls, wire};
-use crate::identity::Identity;
+use super::{TransportError, tls, wire};
+use crate::base::identity::Identity;
 use quinn::{Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, Side, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;

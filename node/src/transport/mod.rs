@@ -11,6 +11,7 @@
 
 mod addresses;
 mod batching;
+pub(crate) mod bulk;
 mod client;
 mod core;
 mod counters;
@@ -39,7 +40,7 @@ pub use plane::Plane;
 pub use profile::Profile;
 
 use self::core::Core;
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use bytes::Bytes;
 use links::Links;
 use std::collections::BTreeSet;
@@ -96,7 +97,8 @@ impl Transport {
     /// Outside of a Tokio runtime.
     pub fn start(
         identity: &Identity,
-        (cluster, me): (ClusterId, NodeId),
+        cluster: ClusterId,
+        me: NodeId,
         bind: SocketAddr,
         directory: Directory,
         profile: Profile,

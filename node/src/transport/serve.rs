@@ -13,7 +13,7 @@ use super::links::{Admitted, Copy, Live};
 use super::plane::Plane;
 use super::profile::{ANSWER_WAIT_MAX, INBOX_WAIT_MAX, READ_MAX, REPORTS_AT_ONCE_MAX};
 use super::wire::{read_frame, send_frame};
-use crate::clock;
+use crate::base::clock;
 use quinn::{ConnectionError, ReadToEndError, RecvStream, SendStream};
 use std::net::IpAddr;
 use std::sync::Arc;

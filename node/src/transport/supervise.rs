@@ -7,7 +7,7 @@ use super::plane::Plane;
 use super::profile::Profile;
 use super::tls::Accept;
 use super::{TransportError, dial, send, tls};
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use quinn::{ClientConfig, Side, TransportConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

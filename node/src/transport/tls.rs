@@ -9,8 +9,8 @@
 use super::directory::{Directory, Standing, Who};
 use super::mesh_name::OnlyForMesh;
 use super::plane::Plane;
-use crate::ciphers;
-use crate::identity::Identity;
+use crate::base::ciphers;
+use crate::base::identity::Identity;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
@@ -80,7 +80,7 @@ pub(super) fn client_config(
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(shown)));
     config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = Resumption::disabled();
-    QuicClientConfig::try_from(config).map_err(|e| Error::General(e.to_string()))
+    QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
 }
 
 pub(super) fn server_config(
@@ -99,7 +99,7 @@ pub(super) fn server_config(
     config.alpn_protocols = alpn;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    QuicServerConfig::try_from(config).map_err(|e| Error::General(e.to_string()))
+    QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
 }
 
 /// The key that the other side of `connection` proved to hold.
@@ -140,7 +140,7 @@ impl Pinned {
             Accept::Node(directory, id) => (directory, Some(Who::Node(*id))),
         };
         match directory.standing(&key) {
-            Standing::Accepted(who) if expected.is_none_or(|e| e == who) => Ok(()),
+            Standing::Accepted(who) if expected.is_none_or(|wanted| wanted == who) => Ok(()),
             Standing::Accepted(_) => Err(CertificateError::ApplicationVerificationFailure),
             Standing::Evicted => Err(CertificateError::Revoked),
             Standing::Unknown => Err(CertificateError::UnknownIssuer),

@@ -6,7 +6,7 @@ use super::batching::BatchingSocket;
 use super::directory::Directory;
 use super::endpoint::{endpoint_config, udp_socket};
 use super::tls::{self, Accept, LocalKey};
-use crate::identity::Identity;
+use crate::base::identity::Identity;
 use quinn::congestion::CubicConfig;
 use quinn::{
     AckFrequencyConfig, ClientConfig, Connection, Endpoint, Runtime as _, ServerConfig, TokioRuntime,
@@ -18,9 +18,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_proto::forward::Contact;
-use stead_proto::forward::limits::{WINDOW_BYTES, streams_max};
+use stead_proto::features::forwarding::limits::{WINDOW_BYTES, streams_max};
 use stead_proto::id::PublicKey;
+use stead_proto::roster::Contact;
 
 const ALPN: &[u8] = b"stead-forward/1";
 const SERVER_NAME: &str = "forward.stead";

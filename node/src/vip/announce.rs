@@ -61,7 +61,7 @@ impl Announcer {
 #[must_use]
 pub fn due(n: u64) -> Option<Span> {
     let burst = u64::try_from(BURST_MS.len()).unwrap_or(0);
-    match usize::try_from(n).ok().and_then(|n| BURST_MS.get(n)) {
+    match usize::try_from(n).ok().and_then(|place| BURST_MS.get(place)) {
         Some(ms) => Some(Span::from_ms(*ms)),
         None if n < burst + REPEATS => Some(REPEAT.times(n - burst + 1)),
         None => None,
@@ -115,7 +115,7 @@ impl Schedule {
 
     /// Returns the due addresses and advances their schedules. Finished ones stay, for [`Order::Again`].
     fn take_due(&mut self, now: Instant) -> Vec<IpAddr> {
-        let is_due = |(start, n): (Instant, u64)| due(n).is_some_and(|after| start.after(after) <= now);
+        let is_due = |(start, sent): (Instant, u64)| due(sent).is_some_and(|after| start.after(after) <= now);
         let mut announced = Vec::new();
         for (address, entry) in &mut self.0 {
             if is_due(*entry) {
@@ -130,14 +130,14 @@ impl Schedule {
     }
 
     fn next(&self) -> Option<Instant> {
-        self.0.values().filter_map(|(start, n)| Some(start.after(due(*n)?))).min()
+        self.0.values().filter_map(|(start, sent)| Some(start.after(due(*sent)?))).min()
     }
 }
 
 async fn run(announcer: Announcer, mut orders: mpsc::Receiver<Order>) {
     let mut schedule = Schedule::default();
     loop {
-        let now = crate::sys::now();
+        let now = crate::base::sys::now();
         for address in schedule.take_due(now) {
             if let Err(error) = announcer.announce(address) {
                 tracing::warn!(%address, %error, "cannot announce an address to the network");
@@ -145,7 +145,7 @@ async fn run(announcer: Announcer, mut orders: mpsc::Receiver<Order>) {
         }
         let wait = schedule.next().map_or(Duration::MAX, |at| Duration::from_nanos(at.since(now).as_ns()));
         match tokio::time::timeout(wait, orders.recv()).await {
-            Ok(Some(order)) => schedule.apply(order, crate::sys::now()),
+            Ok(Some(order)) => schedule.apply(order, crate::base::sys::now()),
             Ok(None) => return,
             Err(_) => {}
         }

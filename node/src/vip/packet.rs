@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** It never blocks, and it receives at most one ethertype.
 
-use crate::sys::packet_address;
+use crate::base::sys::packet_address;
 use crate::vip::frame::Mac;
 use crate::vip::rtnl::Link;
 use rustix::io::Errno;

@@ -14,7 +14,7 @@ use super::{
     packet::{PacketError, PacketSocket},
     rtnl::Link,
 };
-use crate::sys::await_reads;
+use crate::base::sys::await_reads;
 use std::{io, net::IpAddr, os::fd::OwnedFd, time::Duration};
 use tokio::{
     io::{Interest, unix::AsyncFd},

@@ -11,7 +11,7 @@ use super::{
     address_of, is_ours,
     rtnl::{self, Rtnl},
 };
-use crate::sys::await_reads;
+use crate::base::sys::await_reads;
 use netlink_packet_route::RouteNetlinkMessage;
 use rtnetlink::{
     packet_core::NetlinkPayload,

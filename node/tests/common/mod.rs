@@ -23,7 +23,7 @@ use std::{
     thread,
     time::Duration,
 };
-use stead_node::sys::{now, packet_address};
+use stead_node::base::sys::{now, packet_address};
 use stead_node::vip::rtnl::{Link, Rtnl};
 use stead_proto::time::{Instant, Span};
 

@@ -11,9 +11,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
-use stead_node::clock::MachineClock;
+use stead_node::base::clock::MachineClock;
 use stead_node::consensus::{
-    Compaction, Consensus, ConsensusError, RaftClient, RaftClientError, Replica, Role, Settings, Timing,
+    Compaction, Consensus, ConsensusError, RaftClient, RaftClientError, Replica, ReplicaError, Role,
+    Settings, Timing,
 };
 use stead_node::storage::Create;
 use stead_proto::id::ClusterId;
@@ -56,8 +57,8 @@ impl Replica for Numbers {
     fn snapshot(&self) -> Vec<u8> {
         serde_json::to_vec(&self.all()).unwrap()
     }
-    fn restore(&mut self, _index: u64, bytes: &[u8]) -> Result<(), String> {
-        *self.0.lock().unwrap() = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+    fn restore(&mut self, _index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
+        *self.0.lock().unwrap() = serde_json::from_slice(bytes).map_err(|_| ReplicaError::OtherMesh)?;
         Ok(())
     }
 }
@@ -82,8 +83,9 @@ async fn lead(dir: &Path, create: Create) -> Result<(Consensus, Numbers), Consen
     consensus.initialize([1].into()).await.unwrap();
     consensus.campaign(0).await.unwrap();
     let mut changes = consensus.changes();
-    let leads = changes
-        .wait_for(|status| status.role == Role::Leader && status.applied == status.last_log.map(|it| it.1));
+    let leads = changes.wait_for(|status| {
+        status.role == Role::Leader && status.applied == status.last_log.map(|last| last.1)
+    });
     drop(tokio::time::timeout(TIMEOUT, leads).await.expect("elected in time").unwrap());
     Ok((consensus, numbers))
 }
@@ -152,7 +154,7 @@ impl Acknowledged {
         let (consensus, numbers) = lead(dir, Create::Never).await.map_err(|error| error.to_string())?;
         let there = numbers.all();
         let meta = consensus.meta_get("number").map_err(|error| error.to_string())?;
-        let meta = meta.map_or(0, |it| u64::from_le_bytes(it.try_into().unwrap()));
+        let meta = meta.map_or(0, |bytes| u64::from_le_bytes(bytes.try_into().unwrap()));
         consensus.shutdown().await.unwrap();
 
         if !there.iter().copied().eq((1..).take(there.len())) {

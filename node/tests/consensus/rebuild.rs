@@ -1,7 +1,7 @@
 //! Rebuilding a node whose state has diverged.
 
 use super::*;
-use stead_node::consensus::RebuildError;
+use stead_node::consensus::ReloadError;
 
 /// A command that forces a checkpoint.
 pub(super) const MARK: &[u8] = b"whose state is it?";
@@ -27,7 +27,7 @@ async fn a_rebuilt_state_matches_the_peers_and_survives_a_restart() {
     // Before the first checkpoint, soon after one, and with a purged log.
     for writes in [5, 14, 200] {
         let mut cluster = with_one_diverged(writes).await;
-        cluster.node(3).rebuild().await.unwrap();
+        cluster.node(3).reload_state().await.unwrap();
         cluster.agree().await;
         cluster.write(1, "after all that").await;
         cluster.agree().await;
@@ -47,7 +47,7 @@ async fn a_diverged_checkpoint_is_not_used() {
     }
     until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 45))
         .await;
-    cluster.node(3).rebuild().await.unwrap();
+    cluster.node(3).reload_state().await.unwrap();
     cluster.agree().await;
 }
 
@@ -58,7 +58,7 @@ async fn a_rebuild_ignores_the_log_before_a_forced_checkpoint() {
     cluster.write(1, std::str::from_utf8(MARK).unwrap()).await;
     until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 21))
         .await;
-    let from = cluster.node(3).rebuild().await.unwrap();
+    let from = cluster.node(3).reload_state().await.unwrap();
     let (_, last) = cluster.node(3).status().last_log.unwrap();
     assert_eq!(from, last, "no entry before the checkpoint is replayed");
     cluster.agree().await;
@@ -69,11 +69,11 @@ async fn a_rebuild_in_a_mesh_of_three_needs_both_peers() {
     let cluster = with_one_diverged(40).await;
     cluster.kill(2);
     let before = cluster.ledgers[&3].commands();
-    let refused = cluster.node(3).rebuild().await;
+    let refused = cluster.node(3).reload_state().await;
     assert!(
         matches!(
             refused,
-            Err(RebuildError::Unvouched(HandleError::UnconfirmedSnapshot { given: 1, needed: 2, .. }))
+            Err(ReloadError::Unvouched(HandleError::UnconfirmedSnapshot { given: 1, needed: 2, .. }))
         ),
         "{refused:?}"
     );

@@ -11,7 +11,7 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
-use stead_node::sys::packet_address;
+use stead_node::base::sys::packet_address;
 
 /// A port without a listener.
 pub const CLOSED: u16 = 9;

@@ -12,7 +12,7 @@ use std::{
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
-use stead_node::sys::packet_address;
+use stead_node::base::sys::packet_address;
 
 /// SYNs a second.
 pub const RATE: u64 = 20_000;

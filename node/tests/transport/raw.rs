@@ -39,7 +39,7 @@ fn client_config(seed: [u8; 32], alpn: &[u8]) -> quinn::ClientConfig {
     let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8.as_slice())).unwrap();
     let spki = key.public_key().unwrap().to_vec();
     let shown = Arc::new(CertifiedKey::new(vec![CertificateDer::from(spki)], key));
-    let mut config = rustls::ClientConfig::builder_with_provider(stead_node::ciphers::provider())
+    let mut config = rustls::ClientConfig::builder_with_provider(stead_node::base::ciphers::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()

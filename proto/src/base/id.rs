@@ -156,6 +156,9 @@ impl fmt::Debug for Name {
     }
 }
 
+/// SHA-256.
+pub type Digest = [u8; 32];
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -254,7 +254,7 @@ pub const CLONE_SEEN_FOR: Span = Span::from_ms(60_000);
 /// How often the leader loop runs when nothing changes.
 pub const LEADER_LOOP_EVERY: Span = Span::from_ms(500);
 /// How often a node whose state has diverged tries to fetch the state of its peers.
-pub const REBUILD_EVERY: Span = Span::from_ms(10_000);
+pub const RELOAD_STATE_EVERY: Span = Span::from_ms(10_000);
 /// The shortest time between two runs of the leader loop.
 pub const LEADER_LOOP_GAP_MIN: Span = Span::from_ms(10);
 /// How long a leader waits after a proposal that failed.
@@ -282,3 +282,7 @@ pub const LANGUAGES_MAX: usize = 16;
 /// Backups and copies of files leave this much of a disk free.
 pub const FREE_BYTES_MIN: u64 = 1 << 30;
 pub const FREE_INODES_MIN: u64 = 10_000;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use RELOAD_STATE_EVERY as REBUILD_EVERY;

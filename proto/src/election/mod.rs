@@ -129,8 +129,8 @@ impl Election {
         self.round = self.round.wrapping_add(1);
         self.grants = BTreeSet::from([facts.me]);
         let ask = Message::Ask { round: self.round, last: facts.last };
-        let others = facts.voters.iter().filter(|v| **v != facts.me);
-        out.extend(others.map(|v| Output::Send(*v, ask.clone())));
+        let others = facts.voters.iter().filter(|voter| **voter != facts.me);
+        out.extend(others.map(|voter| Output::Send(*voter, ask.clone())));
         self.count(now, facts, out);
     }
 

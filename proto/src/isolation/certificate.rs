@@ -228,14 +228,14 @@ impl Certificate {
         let first = accusations.first().ok_or(AccusationError::Witnesses { given, needed: 1 })?;
         let (subject, sanction) = (first.subject, first.sanction);
         let electorate = first.electorate;
-        if accusations
-            .iter()
-            .any(|t| (t.subject, t.sanction, t.electorate) != (subject, sanction, electorate))
-        {
+        if accusations.iter().any(|accusation| {
+            (accusation.subject, accusation.sanction, accusation.electorate)
+                != (subject, sanction, electorate)
+        }) {
             return Err(AccusationError::Mixed);
         }
         let mut witnesses = BTreeSet::new();
-        if let Some(twice) = accusations.iter().find(|t| !witnesses.insert(t.by)) {
+        if let Some(twice) = accusations.iter().find(|accusation| !witnesses.insert(accusation.by)) {
             return Err(AccusationError::Twice(twice.by));
         }
         if verifier.rules.has(Rule::Spread) && !are_close_in_time(&accusations) {

@@ -216,7 +216,9 @@ impl IsolationQuorum {
         let mut seen = Vec::new();
         for (node, evidence) in findings {
             let subject = self.electorate.subject(node).filter(|subject| self.may_accuse(subject));
-            if let Some(subject) = subject.filter(|s| !evidence.is_empty() || self.cases.contains_key(s)) {
+            if let Some(subject) =
+                subject.filter(|subject| !evidence.is_empty() || self.cases.contains_key(subject))
+            {
                 self.record_evidence(facts.now, subject, evidence, out);
                 seen.push(subject);
             }
@@ -492,7 +494,7 @@ impl IsolationQuorum {
         for sanction in [Sanction::Isolate, Sanction::Demote] {
             let Some(case) = self.cases.get(&subject) else { return };
             let mut said: Vec<_> =
-                case.accusations.values().filter(|(t, _)| t.sanction == sanction).collect();
+                case.accusations.values().filter(|(accusation, _)| accusation.sanction == sanction).collect();
             said.sort_by_key(|(accusation, _)| accusation.unix_ms);
             let needed =
                 if self.rules.has(Rule::Threshold) { self.electorate.threshold(sanction) } else { 1 };

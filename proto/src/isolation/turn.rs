@@ -46,9 +46,11 @@ impl IsolationQuorum {
     fn goes_first(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let others = |other: &Subject| *other != subject;
         let pending =
-            self.isolated.keys().filter(|s| others(s)).any(|other| !self.recorded.contains(&other.node));
-        let accused = self.accused.iter().filter(|(s, _)| others(s));
-        let bound = accused.filter(|(s, _)| !self.is_out(s.node)).any(|(_, at)| !is_lapsed(facts.now, *at));
+            self.isolated.keys().filter(|key| others(key)).any(|other| !self.recorded.contains(&other.node));
+        let accused = self.accused.iter().filter(|(subject, _)| others(subject));
+        let bound = accused
+            .filter(|(subject, _)| !self.is_out(subject.node))
+            .any(|(_, at)| !is_lapsed(facts.now, *at));
         let slot = facts.unix_ms / SLOT_MS;
         let contended = self.cases.iter().filter(|(other, _)| others(other)).any(|(other, case)| {
             let deserves = case.conclusive_at.is_some_and(|at| !is_lapsed(facts.now, at));

@@ -1,18 +1,18 @@
 //! The third vote of a mesh with two voters (P14): one record outside the mesh that changes only by compare-and-swap.
 //!
-//! The record is empty while both voters agree. A voter that needs the vote writes a ticket into it, and renews the vote by replacing
-//! its ticket with a new one. No ticket is written twice.
+//! The record is empty while both voters agree. A voter that needs the vote writes a ballot into it, and renews the vote by replacing
+//! its ballot with a new one. No ballot is written twice.
 //!
 //! # Why two voters never have the vote at once
 //!
-//! 1. A vote ends [`VOTE_LASTS`] after its ticket was *sent*, and no lease that depends on it lasts longer.
-//! 2. The ticket of another agent is replaced only after it was seen unchanged for `STALE_AFTER`. That covers the vote and the
+//! 1. A vote ends [`VOTE_LASTS`] after its ballot was *sent*, and no lease that depends on it lasts longer.
+//! 2. The ballot of another agent is replaced only after it was seen unchanged for `STALE_AFTER`. That covers the vote and the
 //!    slowest gate on the worst pair of clocks. A renewal in between makes the swap fail.
 //! 3. A voter empties the record only when every lease that depended on its vote has ended.
 //!
 //! Only a confirmed swap gives the vote. A stale or forged read can delay it, and no more.
 //!
-//! Deliberately absent: anything that survives a restart. A restarted agent treats its former ticket as that of another agent.
+//! Deliberately absent: anything that survives a restart. A restarted agent treats its former ballot as that of another agent.
 
 use super::Rules;
 use super::span::{OUTLIVED, promise_span};
@@ -26,14 +26,14 @@ use alloc::{format, string::String};
 pub const VOTE_LASTS: Span = Span::from_ms(30_000);
 /// How long a successor waits before it asks for the vote. After a partition the holder then has it, and visitors stay where they are.
 pub const HEAD_START: Span = Span::from_ms(5_000);
-/// Every ticket begins with this.
-pub const TICKET_PREFIX: &str = "stead vote ";
+/// Every ballot begins with this.
+pub const BALLOT_PREFIX: &str = "stead vote ";
 
 const STALE_AFTER: Span = promise_span(VOTE_LASTS, GATE_SLACK_MAX);
 /// Both voters together stay below half of Cloudflare's limit of 1,200 requests in five minutes.
 const RENEW_EVERY: Span = Span::from_ms(5_000);
 const RETRY_AFTER: Span = Span::from_ms(2_000);
-/// How often an idle voter looks for a ticket that a crashed agent left behind.
+/// How often an idle voter looks for a ballot that a crashed agent left behind.
 const CHECK_EVERY: Span = Span::from_ms(60_000);
 /// A request without an answer is given up after this long.
 const ANSWER_WITHIN: Span = Span::from_ms(10_000);
@@ -43,7 +43,7 @@ const ANSWER_WITHIN: Span = Span::from_ms(10_000);
 pub struct Swap {
     /// When it was requested. Also identifies the request.
     pub sent: Instant,
-    /// The ticket that the record must contain.
+    /// The ballot that the record must contain.
     pub expected: Option<String>,
     /// The new content. If it equals `expected`, the record is only read.
     pub next: Option<String>,
@@ -64,9 +64,9 @@ pub enum Swapped {
 #[derive(Clone, Debug)]
 pub struct Tiebreaker {
     rules: Rules,
-    /// The prefix of this agent's tickets.
+    /// The prefix of this agent's ballots.
     own: String,
-    /// The last known ticket in the record, and the earliest time to replace it.
+    /// The last known ballot in the record, and the earliest time to replace it.
     seen: Option<(String, Instant)>,
     vote_until: Instant,
     /// Until when a lease may depend on a vote that was given up.
@@ -78,12 +78,12 @@ pub struct Tiebreaker {
 }
 
 impl Tiebreaker {
-    /// `nonce` is random for each start of an agent, so that a cloned server has tickets of its own.
+    /// `nonce` is random for each start of an agent, so that a cloned server has ballots of its own.
     #[must_use]
     pub fn new(rules: Rules, me: NodeId, nonce: u64) -> Self {
         Self {
             rules,
-            own: format!("{TICKET_PREFIX}node={} agent={nonce:016x} ", me.0),
+            own: format!("{BALLOT_PREFIX}node={} agent={nonce:016x} ", me.0),
             seen: None,
             vote_until: Instant::ZERO,
             used_until: Instant::ZERO,
@@ -118,7 +118,7 @@ impl Tiebreaker {
             self.due = self.used_until;
             return None;
         }
-        let expected = self.seen.clone().filter(|(_, from)| now >= *from).map(|(ticket, _)| ticket);
+        let expected = self.seen.clone().filter(|(_, from)| now >= *from).map(|(ballot, _)| ballot);
         let next = self.asking.then(|| format!("{}at={}", self.own, now.as_ns()));
         self.due = now.after(ANSWER_WITHIN);
         self.pending = Some(Swap { sent: now, expected, next });
@@ -134,19 +134,19 @@ impl Tiebreaker {
             Swapped::Done if self.asking => {
                 let from = if self.rules.has(Rule::P14Expiry) { swap.sent } else { now };
                 self.vote_until = from.after(VOTE_LASTS);
-                self.seen = swap.next.clone().map(|ticket| (ticket, now));
+                self.seen = swap.next.clone().map(|ballot| (ballot, now));
                 self.due = swap.sent.after(RENEW_EVERY);
             }
             Swapped::Done => (self.seen, self.due) = (None, now.after(CHECK_EVERY)),
-            Swapped::Found(Some(ticket)) if !ticket.starts_with(&self.own) => {
+            Swapped::Found(Some(ballot)) if !ballot.starts_with(&self.own) => {
                 let wait = if self.rules.has(Rule::P14Wait) { STALE_AFTER } else { Span::ZERO };
-                let known = self.seen.take().filter(|(known, _)| *known == ticket);
-                self.seen = known.or(Some((ticket, now.after(wait))));
+                let known = self.seen.take().filter(|(known, _)| *known == ballot);
+                self.seen = known.or(Some((ballot, now.after(wait))));
                 self.due = now.after(RENEW_EVERY);
             }
             // An earlier request of this agent took effect, or the other one has emptied the record.
-            Swapped::Found(ticket) => {
-                (self.seen, self.due) = (ticket.map(|ticket| (ticket, now)), now.after(RETRY_AFTER));
+            Swapped::Found(ballot) => {
+                (self.seen, self.due) = (ballot.map(|ballot| (ballot, now)), now.after(RETRY_AFTER));
             }
             Swapped::Unknown => self.due = now.after(if self.asking { RETRY_AFTER } else { CHECK_EVERY }),
         }
@@ -158,7 +158,7 @@ impl Swap {
     #[must_use]
     pub fn takes_vote(&self) -> bool {
         let [before, after] =
-            [&self.expected, &self.next].map(|ticket| Some(ticket.as_ref()?.rsplit_once(' ')?.0));
+            [&self.expected, &self.next].map(|ballot| Some(ballot.as_ref()?.rsplit_once(' ')?.0));
         after.is_some() && after != before
     }
 
@@ -171,3 +171,7 @@ impl Swap {
         Swapped::Done
     }
 }
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use BALLOT_PREFIX as TICKET_PREFIX;

@@ -3,27 +3,27 @@
 //! Requests arrive over QUIC with an operator's key, or over the local socket as root. Any role may read. A
 //! change needs a signed [`Order`], however it arrives.
 
-use crate::backup::Snapshot;
 use crate::codec::versions::{FIRST, MeshVersion, is_default};
 use crate::codec::{self, CodecError};
 use crate::command::Outcome;
-use crate::database::Survey;
+use crate::features::absence::forecast::Forecast;
+use crate::features::backup::Snapshot;
+use crate::features::database::Survey;
+use crate::features::database::spec::Installation;
+use crate::features::notify::{RecipientSeen, Secret};
 use crate::history::Series;
-use crate::host::Inspection;
 use crate::id::{Name, NodeId};
 use crate::isolation::Accusation;
 use crate::limits::ADMIN_FRAME_BYTES_MAX;
 use crate::liveness::Liveness;
-use crate::notify::{RecipientSeen, Secret};
 use crate::order::Order;
 use crate::plan::Epoch;
 use crate::reason::Refusal;
 use crate::recovery::{LogSummary, Part};
 use crate::report::Report;
-use crate::report::forecast::Forecast;
+use crate::report::inspection::Inspection;
 use crate::sentences::has_codes;
 use crate::sign::Signed;
-use crate::site::database::Installation;
 use crate::state::State;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};

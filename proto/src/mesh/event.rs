@@ -1,25 +1,23 @@
 //! The inputs (events) and outputs (effects and tasks) of the mesh core.
 
-use super::{Records, StoredIsolation};
-use crate::backup::BackupSeen;
+use super::{Observation, Records, StoredIsolation};
 use crate::command::Command;
-use crate::database::{DatabasesSeen, Peer};
 use crate::dns::Dns;
-use crate::fence::FenceOrder;
-use crate::files::FilesSeen;
+use crate::features::access::{AccessCheck, AccessResult};
+use crate::features::certificates::seen::CertificateClaim;
+use crate::features::database::Peer;
+use crate::features::fence::FenceOrder;
+use crate::features::firewall::bans::Bans;
+use crate::features::forwarding::Forwarding;
+use crate::features::notify::{Notification, Undelivered};
 use crate::flood::monitor::TrafficSeen;
-use crate::forward::{ForwarderSeen, Forwarding};
 use crate::history::HistorySample;
-use crate::host::{FirewallSeen, bans::Bans, baseline::IntegritySeen};
 use crate::id::{Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
-use crate::notify::{Notification, Undelivered};
 use crate::order::Order;
-use crate::outside::{AccessCheck, AccessResult, ExternalCheck, ExternalCheckResult};
+use crate::outside::{ExternalCheck, ExternalCheckResult};
 use crate::plan::Epoch;
-use crate::report::certificates::{CertificateClaim, CertificateSeen};
-use crate::report::upkeep::{ConfigurationSeen, RebuildSeen};
 use crate::report::{NodeFault, ServiceSeen, VerifiedReport};
 use crate::roster::Member;
 use crate::routing::RoutingSeen;
@@ -110,22 +108,8 @@ pub enum Event {
         /// The MAC address that answered, if any. It may be the current holder's.
         taken: Option<String>,
     },
-    /// The state of the forwarder; `None` if none is needed.
-    Forwarder(Option<Box<ForwarderSeen>>),
-    /// The state of this server's databases and of its relay.
-    Databases(Box<DatabasesSeen>),
-    /// The state of a directory that this server shares.
-    Files { name: Name, seen: Box<FilesSeen> },
-    /// The state of a backup that this server makes.
-    Backup { name: Name, seen: Box<BackupSeen> },
-    /// The progress of a rebuild or a rollout here, a full disk, or the locks that a provider shows.
-    Upkeep(Box<UpkeepEvent>),
-    /// The state of this server's firewall; `None` if it has none.
-    Firewall(Option<Box<FirewallSeen>>),
-    /// How this server's system files differ from its baseline; `None` if they are not checked.
-    Integrity(Option<Box<IntegritySeen>>),
-    /// The public TCP ports of this server's other programs, with the names of those.
-    Listening(Vec<(u16, String)>),
+    /// A feature has seen something on this server.
+    Observed(Observation),
     /// A [`Task::CheckAccess`] has finished.
     AccessChecked(AccessResult),
     /// A [`Task::Swap`] has finished.
@@ -138,15 +122,13 @@ pub enum Event {
     Fenced { node: NodeId, epoch: u64, failed: Option<String> },
     /// A [`Task::Notify`] has finished.
     Notified { to: Name, failed: Option<Undelivered> },
-    /// The state of one of this node's TLS certificates changed.
-    Certificate { seen: Box<CertificateSeen>, claim: Option<Box<CertificateClaim>> },
     /// The result of a [`Task::Check`].
     Checked(ExternalCheckResult),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
     /// A [`Task::Propose`] has finished.
     Proposed {
-        ticket: u64,
+        proposal: u64,
         /// Whether it was committed and accepted. If not, the next proposal is delayed.
         done: bool,
     },
@@ -154,6 +136,12 @@ pub enum Event {
     Stop,
     /// The same, but the next agent is about to start, so this node keeps the endpoints that it can.
     Restart,
+}
+
+impl From<Observation> for Event {
+    fn from(observation: Observation) -> Self {
+        Self::Observed(observation)
+    }
 }
 
 impl Event {
@@ -166,20 +154,10 @@ impl Event {
                 | Self::Report { .. }
                 | Self::VerifiedReport { .. }
                 | Self::LeaderHeard
-                | Self::Databases(_)
+                | Self::Observed(Observation::Databases(_))
                 | Self::Traffic { .. }
         )
     }
-}
-
-/// A new value for one field of [`crate::report::upkeep::UpkeepSeen`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UpkeepEvent {
-    Locked(BTreeMap<NodeId, String>),
-    Rebuild(Option<RebuildSeen>),
-    Configuration(BTreeMap<Name, ConfigurationSeen>),
-    /// Whether the disk of a database or of the site's files is full.
-    Full(bool),
 }
 
 /// Whether this node can claim an address on its uplink.
@@ -276,7 +254,7 @@ pub enum Task {
     CheckAccess(AccessCheck),
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
-    /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].
+    /// Compare and swap the tiebreaker's ballot in the DNS record for `host`. The result is [`Event::Swapped`].
     Swap { dns: Box<Dns>, host: String, swap: Swap },
     /// Fence an isolated server. The result is [`Event::Fenced`].
     Fence(FenceOrder),
@@ -287,11 +265,11 @@ pub enum Task {
     /// Make Raft ignore an isolated node.
     Distrust(NodeId),
     /// This node's state differs from that of most voters: replace it with theirs.
-    Rebuild,
+    ReloadState,
     /// Start a Raft election. `highest_term` is the highest term that a voter has reported.
     Campaign { highest_term: u64 },
-    /// Propose a command. The result is [`Event::Proposed`] with the same ticket.
-    Propose { ticket: u64, command: Box<Command> },
+    /// Propose a command. The result is [`Event::Proposed`] with the same proposal.
+    Propose { proposal: u64, command: Box<Command> },
     /// Change Raft's membership.
     SetMembership { voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId> },
     /// Accept a peer's vote for `node` at a higher term, taken from its signed report. After a failed

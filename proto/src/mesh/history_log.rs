@@ -75,21 +75,21 @@ impl Mesh {
 
     /// The node that reports serving the endpoint, and when it was last heard.
     fn seen_holder(&self, now: Instant, name: &Name) -> Option<(NodeId, Epoch, Instant)> {
-        if let Some(serving) = self.serving.get(name) {
+        if let Some(serving) = self.serving().get(name) {
             return Some((self.me, serving.epoch, now));
         }
         let says = |(node, row): (&NodeId, &crate::liveness::Row)| {
             let lease = row.report.lease(name)?;
-            Some((*node, lease.holding?, *self.heard.get(node)?))
+            Some((*node, lease.holding?, self.peer_table.heard(*node)?))
         };
-        self.rows.iter().filter_map(says).max_by_key(|(_, epoch, heard)| (*heard, *epoch))
+        self.peer_table.rows().iter().filter_map(says).max_by_key(|(_, epoch, heard)| (*heard, *epoch))
     }
 
     /// Tracks peak rates, because a node and its report may be gone before the entry is written.
     fn see_rates(&mut self, now: Instant) {
-        let fresh = self.rows.iter().filter(|(_, row)| now.since(row.received) < PATIENCE);
+        let fresh = self.peer_table.rows().iter().filter(|(_, row)| now.since(row.received) < PATIENCE);
         let others = fresh.map(|(node, row)| (*node, &row.report.traffic));
-        for (node, traffic) in others.chain([(self.me, &self.traffic)]) {
+        for (node, traffic) in others.chain([(self.me, self.health.traffic())]) {
             let (out, inbound) = self.history_sampler.rates.entry(node).or_default();
             *out = (*out).max(most_out(traffic));
             *inbound = (*inbound).max(most_inbound(traffic));
@@ -100,7 +100,7 @@ impl Mesh {
         let ms = |span: Span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX);
         let rates = core::mem::take(&mut self.history_sampler.rates);
         let seen = |node: &NodeId| {
-            let heard = self.heard.get(node).copied().unwrap_or(self.started);
+            let heard = self.peer_table.heard(*node).unwrap_or(self.started);
             let silent = *node != self.me && now.since(heard) >= PATIENCE;
             let (out, inbound) = rates.get(node).copied().unwrap_or_default();
             NodeSeen { out, inbound, silent_ms: if silent { ms(span) } else { 0 } }

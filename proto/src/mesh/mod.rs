@@ -7,69 +7,61 @@
 //! depends on it. Until the rollback check has passed (rule P3), this node does not promise, vote or report.
 
 pub mod admin;
-mod certificates;
-mod data;
-mod databases;
+mod context;
 mod event;
 mod evidence;
+mod features;
 mod history_log;
-mod hosts;
 mod leader;
 pub mod message;
+mod own_health;
 mod peer_addresses;
+mod peer_table;
 mod reports;
 mod sanctions;
 mod serving;
 mod status;
 mod upgrading;
-mod upkeep;
 
-pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, UpkeepEvent, Uplink};
+pub(crate) use context::Context;
+pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, Uplink};
+pub use features::Observation;
 pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
 pub use serving::shutdown::survives_restart;
 
-use crate::backup::BackupSeen;
-use crate::database::DatabasesSeen;
 use crate::election::{self, Election};
-use crate::files::FilesSeen;
-use crate::flood::monitor::TrafficSeen;
-use crate::id::{Name, NodeId};
+use crate::id::NodeId;
 use crate::lease::{self, Lease};
 use crate::limits::STALL_MIN;
 use crate::liveness::{Liveness, Row};
-use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
+use crate::memory::{Memories, Memory};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
-use crate::report::certificates::{CertificateClaim, CertificateSeen};
-use crate::report::{GateSeen, NodeFault, ServiceSeen};
-use crate::routing::RoutingSeen;
-use crate::rules::Rule;
+use crate::report::{GateSeen, NodeFault};
 use crate::sign::SecretKey;
 use crate::state::State;
 use crate::time::{Instant, Span};
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet},
-    string::String,
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use evidence::external_checks::ExternalChecks;
 use evidence::findings::Findings;
+use features::Features;
 use history_log::HistorySampler;
 use leader::leader_loop::LeaderLoop;
 use leader::leader_transfer::LeaderTransfer;
-use leader::notifications::Notifying;
 use leader::replanning::Replanning;
 use leader::stalled_leader::StalledLeaders;
+use own_health::OwnHealth;
 use peer_addresses::PeerAddresses;
+use peer_table::PeerTable;
 use reports::Reporter;
 use sanctions::Sanctions;
-use sanctions::fencing::Fences;
 use serving::address_conflicts::Probes;
 use serving::forwarding::ForwardingState;
-use serving::rollback_check::Phase;
+use serving::leases::Leases;
+use serving::rollback_check::{Joining, Phase};
 use serving::shutdown::Shutdown;
 use serving::tiebreak::Tiebreak;
 use upgrading::Upgrading;
@@ -106,123 +98,76 @@ pub struct Start {
     pub moved: bool,
 }
 
-/// The mesh core of one node.
+/// The mesh core of one node. Each part keeps its fields to itself, in the file that has its decisions.
 #[derive(Debug)]
 pub struct Mesh {
     me: NodeId,
     started: Instant,
     state: Arc<State>,
-    trail: RecentStates,
-    config_since: Instant,
     raft: RaftFacts,
-    leases: BTreeMap<Name, Lease>,
-    records: Records,
-    serving: BTreeMap<Name, Serving>,
-    troubles: BTreeMap<Name, String>,
-    /// The log index at which each endpoint got its current address.
-    readdressed: BTreeMap<Name, u64>,
-    probes: Probes,
-    uplink: Uplink,
-    services: BTreeMap<Name, ServiceSeen>,
-    certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
-    databases: Option<Arc<DatabasesSeen>>,
-    backups: BTreeMap<Name, BackupSeen>,
-    files: BTreeMap<Name, FilesSeen>,
-    host: hosts::Host,
-    upkeep: upkeep::Upkeep,
-    access_checks: evidence::access_checks::AccessChecks,
-    gate: GateSeen,
-    faults: BTreeSet<NodeFault>,
-    traffic: TrafficSeen,
-    routing: BTreeMap<Name, RoutingSeen>,
-    stalled_until: Instant,
-    rows: BTreeMap<NodeId, Row>,
-    heard: BTreeMap<NodeId, Instant>,
-    rtt_us: BTreeMap<NodeId, u32>,
-    liveness: BTreeMap<NodeId, (Liveness, Instant)>,
-    memories: Memories,
-    /// The end of the log, (term, index), that this node had at its start.
-    known: (u64, u64),
-    phase: Phase,
-    election: Election,
-    reporter: Reporter,
-    findings: Findings,
-    external_checks: ExternalChecks,
-    fences: Fences,
-    sanctions: Sanctions,
-    stalled_leaders: StalledLeaders,
-    leader_transfer: LeaderTransfer,
-    replanning: Replanning,
-    leader_loop: LeaderLoop,
-    history_sampler: HistorySampler,
-    notifying: Notifying,
-    upgrading: Upgrading,
+
+    // What this node knows, and tells its peers.
+    health: OwnHealth,
+    peer_table: PeerTable,
     peer_addresses: PeerAddresses,
+    reporter: Reporter,
+    history_sampler: HistorySampler,
+    features: Features,
+
+    // Serving.
+    joining: Joining,
+    leases: Leases,
+    probes: Probes,
     tiebreak: Tiebreak,
     forwarding: ForwardingState,
-    /// When this node last heard enough voters for a majority.
-    in_touch: Instant,
     shutdown: Shutdown,
+
+    // Hostile peers.
+    findings: Findings,
+    external_checks: ExternalChecks,
+    sanctions: Sanctions,
+
+    // Leading.
+    election: Election,
+    leader_loop: LeaderLoop,
+    leader_transfer: LeaderTransfer,
+    replanning: Replanning,
+    stalled_leaders: StalledLeaders,
+    upgrading: Upgrading,
 }
 
 impl Mesh {
     /// Creates a core that begins with the rollback check.
     #[must_use]
     pub fn new(now: Instant, start: Start) -> Self {
-        let check = RollbackCheck::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
+        let joining = Joining::new(now, &start);
         let sanctions = Sanctions::new(start.me, &start.state, start.stored_isolations, &start.key);
         let mut mesh = Self {
             me: start.me,
             started: now,
-            trail: RecentStates::from(&start.state),
             state: start.state,
-            config_since: now,
             raft: RaftFacts::default(),
-            leases: BTreeMap::new(),
-            records: start.records,
-            serving: BTreeMap::new(),
-            troubles: BTreeMap::new(),
-            readdressed: BTreeMap::new(),
-            probes: Probes::default(),
-            uplink: start.uplink,
-            services: BTreeMap::new(),
-            certificates: BTreeMap::new(),
-            databases: None,
-            backups: BTreeMap::new(),
-            files: BTreeMap::new(),
-            host: hosts::Host::default(),
-            upkeep: upkeep::Upkeep::default(),
-            access_checks: evidence::access_checks::AccessChecks::default(),
-            gate: start.gate,
-            faults: BTreeSet::new(),
-            traffic: TrafficSeen::default(),
-            routing: BTreeMap::new(),
-            stalled_until: Instant::ZERO,
-            rows: BTreeMap::new(),
-            heard: BTreeMap::new(),
-            rtt_us: BTreeMap::new(),
-            liveness: BTreeMap::new(),
-            memories: start.memories,
-            known: start.own.durable,
-            phase: Phase::CheckingRollback { check, ask_at: now },
-            election: Election::new(now, start.election_timeout, start.seed),
-            reporter: Reporter::new(start.key, start.incarnation),
-            findings: Findings::default(),
-            external_checks: ExternalChecks::default(),
-            fences: Fences::default(),
-            sanctions,
-            stalled_leaders: StalledLeaders::default(),
-            leader_transfer: LeaderTransfer::default(),
-            replanning: Replanning::default(),
-            leader_loop: LeaderLoop::default(),
-            history_sampler: HistorySampler::default(),
-            notifying: Notifying::default(),
-            upgrading: Upgrading::new(now, start.ready_when),
+            health: OwnHealth::new(start.gate),
+            peer_table: PeerTable::default(),
             peer_addresses: PeerAddresses::default(),
+            reporter: Reporter::new(start.key, start.incarnation),
+            history_sampler: HistorySampler::default(),
+            features: Features::default(),
+            joining,
+            leases: Leases::new(now, start.records, start.uplink),
+            probes: Probes::default(),
             tiebreak: Tiebreak::new(start.seed),
             forwarding: ForwardingState::default(),
-            in_touch: now,
             shutdown: Shutdown::NotBegun,
+            findings: Findings::default(),
+            external_checks: ExternalChecks::default(),
+            sanctions,
+            election: Election::new(now, start.election_timeout, start.seed),
+            leader_loop: LeaderLoop::default(),
+            leader_transfer: LeaderTransfer::default(),
+            replanning: Replanning::default(),
+            stalled_leaders: StalledLeaders::default(),
+            upgrading: Upgrading::new(now, start.ready_when),
         };
         mesh.match_leases_to_state(now);
         mesh.match_tiebreaker_to_state();
@@ -233,8 +178,8 @@ impl Mesh {
     /// When the next [`Event::Timer`] is due.
     #[must_use]
     pub fn deadline(&self) -> Instant {
-        let leases = self.leases.values().map(Lease::deadline).min().unwrap_or(Instant::NEVER);
-        match &self.phase {
+        let leases = self.leases.all().values().map(Lease::deadline).min().unwrap_or(Instant::NEVER);
+        match self.joining.phase() {
             Phase::CheckingRollback { ask_at, .. } => *ask_at,
             Phase::Rejoining | Phase::Isolated => Instant::NEVER,
             Phase::Running => leases
@@ -260,11 +205,11 @@ impl Mesh {
         match event {
             Event::Timer => {}
             Event::Datagram { from, bytes } => self.datagram(now, from, &bytes, out),
-            Event::Report { from, at, bytes } => self.take_report(now.at, (from, at), &bytes, out),
+            Event::Report { from, at, bytes } => self.take_report(now.at, from, at, &bytes, out),
             Event::VerifiedReport { from, at, report } => {
-                self.take_verified_report(now.at, (from, at), &report, out);
+                self.take_verified_report(now.at, from, at, &report, out);
             }
-            Event::RoundTrip { peer, rtt_us } => drop(self.rtt_us.insert(peer, rtt_us)),
+            Event::RoundTrip { peer, rtt_us } => self.peer_table.take_round_trip(peer, rtt_us),
             Event::State(state) => self.take_state(now.at, state, out),
             Event::Raft(facts) => self.take_raft(now.at, facts),
             Event::Reached => self.on_peer_connected(now.at),
@@ -275,13 +220,13 @@ impl Mesh {
                 }
             }
             // The message was in flight when the leader was rejected.
-            Event::LeaderHeard if self.raft.leader.is_some_and(|l| self.is_rejected_as_leader(now.at, l)) => {
-            }
+            Event::LeaderHeard
+                if self.raft.leader.is_some_and(|leader| self.is_rejected_as_leader(now.at, leader)) => {}
             Event::LeaderHeard => self.election.leader_heard(now.at),
             Event::Service { name, seen } => self.take_service(now.at, name, seen, out),
             Event::Traffic { seen, urgent } => {
-                self.traffic = *seen;
-                if !matches!(self.phase, Phase::Isolated) {
+                self.health.take_traffic(*seen);
+                if !self.joining.is_isolated() {
                     out.push(Effect::ResetDeadManTimer);
                 }
                 if urgent {
@@ -290,44 +235,38 @@ impl Mesh {
             }
             Event::Unwell { what, on } => {
                 self.set_fault(what, on);
-                self.track_full_disk(now.at);
+                self.features.disks.set_store_full(now.at, self.health.has_fault(NodeFault::DiskFull));
                 self.publish_rejected_leaders(now.at, out);
                 self.reconsider_all(now.at, out);
             }
             Event::Trouble { endpoint, text } => {
-                self.take_endpoint_error(endpoint, text);
+                self.leases.take_driver_error(endpoint, text);
                 self.reconsider_all(now.at, out);
             }
             Event::Routing(seen) => {
-                self.take_routing(seen);
+                self.leases.take_routing(seen);
+                self.reporter.expedite();
                 self.reconsider_all(now.at, out);
             }
             Event::Probed { endpoint, address, taken } => {
                 self.take_probe(now.at, &endpoint, address, taken);
                 self.reconsider_all(now.at, out);
             }
-            Event::Forwarder(seen) => self.take_forwarder(seen),
-            Event::Backup { name, seen } => self.take_backup(name, *seen),
-            Event::Files { name, seen } => {
-                self.take_files(name, *seen);
-                self.reconsider_all(now.at, out);
-            }
-            Event::Upkeep(event) => {
-                self.take_upkeep(now.at, *event);
-                self.reconsider_all(now.at, out);
-            }
-            Event::Firewall(seen) => self.take_firewall(seen),
-            Event::Integrity(seen) => self.take_integrity(seen),
-            Event::Listening(ports) => self.take_listening(ports),
-            Event::AccessChecked(result) => self.take_access_result(now.at, result),
-            Event::Databases(seen) => self.take_databases(seen),
+            Event::Observed(observation) => self.observe(now.at, observation, out),
+            Event::AccessChecked(result) => self.features.access.take_result(now.at, result),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
-            Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
-            Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
-            Event::Certificate { seen, claim } => self.take_certificate(*seen, claim),
+            Event::Fenced { node, epoch, failed } => {
+                self.features.fence.take_result(node, epoch, failed);
+                self.reporter.expedite();
+            }
+            Event::Notified { to, failed } => {
+                if self.features.outbox.take_result(now.at, &to, failed) {
+                    self.leader_loop.expedite(now.at);
+                }
+            }
             Event::Checked(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
-            Event::Proposed { ticket, done } => self.leader_loop.ended(now.at, ticket, done),
+            Event::Proposed { proposal, done } => self.leader_loop.ended(now.at, proposal, done),
             Event::Stop => self.stop(now.at, out),
             Event::Restart => self.begin_restart(now.at, out),
         }
@@ -336,14 +275,29 @@ impl Mesh {
         self.settle_forwarding(now.at, out);
     }
 
+    fn context(&self) -> Context<'_> {
+        Context {
+            me: self.me,
+            state: &self.state,
+            peer_table: &self.peer_table,
+            trusted: self.sanctions.trusted(),
+            addresses: &self.peer_addresses,
+        }
+    }
+
+    fn context_and_features(&mut self) -> (Context<'_>, &mut Features) {
+        let Self { me, state, peer_table, sanctions, peer_addresses: addresses, features, .. } = self;
+        (Context { me: *me, state, peer_table, trusted: sanctions.trusted(), addresses }, features)
+    }
+
     /// Runs everything that is due.
     fn settle(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.enforce_isolations(now.at, out);
         self.run_rollback_check(now, out);
-        if matches!(self.phase, Phase::Running) {
+        if self.joining.is_running() {
             self.withdraw_if_alone(now.at, out);
         }
-        if !matches!(self.phase, Phase::Running) {
+        if !self.joining.is_running() {
             return;
         }
         self.tick_leases(now.at, out);
@@ -383,36 +337,27 @@ impl Mesh {
     }
 
     fn hear(&mut self, now: Instant, from: NodeId, out: &mut Vec<Effect>) {
-        self.heard.insert(from, now);
+        self.peer_table.hear(now, from);
         self.resend_own_certificate(now, out);
         self.wake_waiting_leases(now, out);
-        if self.liveness.get(&from).is_none_or(|(liveness, _)| *liveness != Liveness::Up) {
+        if self.peer_table.liveness(from).is_none_or(|(liveness, _)| liveness != Liveness::Up) {
             self.leader_loop.expedite(now);
         }
     }
 
     fn take_state(&mut self, now: Instant, state: Arc<State>, out: &mut Vec<Effect>) {
-        if state.config.index != self.state.config.index {
-            self.config_since = now;
-        }
-        for (name, spec) in &state.site.endpoints {
-            if self.state.site.endpoints.get(name).is_none_or(|before| before.address != spec.address) {
-                self.readdressed.insert(name.clone(), state.applied);
-            }
-        }
         let before = core::mem::replace(&mut self.state, state);
+        self.leases.follow(now, &before, &self.state);
+        self.probes.follow(&before, &self.state);
         self.match_tiebreaker_to_state();
-        self.trail.follow(&self.state);
+        self.joining.follow(&self.state);
         self.count_refreshes(now, &before);
         self.sanctions.follow(&self.state);
-        self.readdressed.retain(|name, _| self.state.site.endpoints.contains_key(name));
-        self.services.retain(|name, _| self.state.site.services.contains_key(name));
-        self.routing.retain(|name, _| self.state.site.endpoints.contains_key(name));
-        self.probes.retain(|name| self.state.site.endpoints.contains_key(name));
+        self.health.follow(&self.state.site);
         self.forget_untrusted();
         self.set_fault(NodeFault::AddressTaken, self.probes.any_taken());
         self.sync_check_targets(now);
-        self.start_assigned_fencing(out);
+        self.show_state_to_features(out);
         self.match_leases_to_state(now);
         self.release_changed_endpoints(now, out);
         self.reporter.expedite();
@@ -422,11 +367,8 @@ impl Mesh {
     /// Drops all data about removed and isolated nodes.
     fn forget_untrusted(&mut self) {
         let trusted: BTreeSet<NodeId> = self.peers().chain([self.me]).collect();
-        self.memories.retain(|node| trusted.contains(&node));
-        self.heard.retain(|node, _| trusted.contains(node));
-        self.rtt_us.retain(|node, _| trusted.contains(node));
-        self.rows.retain(|node, _| trusted.contains(node));
-        self.liveness.retain(|node, _| trusted.contains(node));
+        self.joining.keep_only(&trusted);
+        self.peer_table.keep_only(&trusted);
         self.findings.retain(|node| trusted.contains(&node));
         self.upgrading.retain(|node| trusted.contains(node));
         self.peer_addresses.retain(|node| trusted.contains(&node));
@@ -442,30 +384,17 @@ impl Mesh {
     }
 
     fn set_fault(&mut self, what: NodeFault, on: bool) {
-        let changed = if on { self.faults.insert(what) } else { self.faults.remove(&what) };
-        if changed {
+        if self.health.set_fault(what, on) {
             self.reporter.expedite();
         }
-    }
-
-    fn take_endpoint_error(&mut self, endpoint: Name, text: Option<String>) {
-        match text {
-            Some(text) => drop(self.troubles.insert(endpoint, text)),
-            None => drop(self.troubles.remove(&endpoint)),
-        }
-    }
-
-    fn take_routing(&mut self, seen: RoutingSeen) {
-        self.routing.insert(seen.endpoint.clone(), seen);
-        self.reporter.expedite();
     }
 
     /// Reports a stall if the core is called long after its deadline, as when the process was stopped or
     /// starved.
     fn detect_stall(&mut self, now: Instant) {
         // Nothing depends on timing before the rollback check has passed, and startup may be slow.
-        if matches!(self.phase, Phase::Running) && now.since(self.deadline()) >= STALL_MIN {
-            self.stalled_until = now.after(Span::from_ms(5_000));
+        if self.joining.is_running() && now.since(self.deadline()) >= STALL_MIN {
+            self.health.record_stall(now);
             self.reporter.expedite();
         }
     }
@@ -477,7 +406,7 @@ impl Mesh {
         message: &election::Message,
         out: &mut Vec<Effect>,
     ) {
-        if !matches!(self.phase, Phase::Running) {
+        if !self.joining.is_running() {
             return;
         }
         let mut wanted = Vec::new();
@@ -504,7 +433,7 @@ impl Mesh {
             match output {
                 election::Output::Campaign => {
                     let highest_term =
-                        self.rows.values().filter(is_voter).map(|row| row.report.log.term).max();
+                        self.peer_table.rows().values().filter(is_voter).map(|row| row.report.log.term).max();
                     out.push(Effect::Task(Task::Campaign { highest_term: highest_term.unwrap_or_default() }));
                 }
                 election::Output::Send(to, message) => send(out, to, &Message::Election(message)),

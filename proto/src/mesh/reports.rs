@@ -7,8 +7,7 @@ use crate::lease::Lease;
 use crate::limits::{PATIENCE, REPORT_EVERY, REPORT_FRAME_BYTES_MAX, REPORT_GAP_MIN};
 use crate::liveness::Row;
 use crate::plan::Epoch;
-use crate::report::{self, LeaseSeen, LogSeen, NodeFault, Reach, Report, ServiceSeen, VerifiedReport};
-use crate::routing::RoutingSeen;
+use crate::report::{self, LeaseSeen, LogSeen, Reach, Report, ServiceSeen, VerifiedReport};
 use crate::sign::{SecretKey, Signed};
 use crate::time::Instant;
 use alloc::vec::Vec;
@@ -17,7 +16,7 @@ use core::net::IpAddr;
 /// The chain of this node's reports, and when the next one is due.
 #[derive(Debug)]
 pub(super) struct Reporter {
-    pub(super) key: SecretKey,
+    key: SecretKey,
     incarnation: u64,
     sequence: u64,
     previous: [u8; 32],
@@ -33,6 +32,10 @@ impl Reporter {
     /// Schedules the next report as soon as the rate limit allows.
     pub(super) const fn expedite(&mut self) {
         self.hurried = true;
+    }
+
+    pub(super) const fn key(&self) -> &SecretKey {
+        &self.key
     }
 
     /// The number of this start.
@@ -74,13 +77,11 @@ impl Mesh {
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
         self.remember_row(Row { received: now.at, report: report.into(), signed: signed.into() });
-        self.publish_database_peers(now.at, out);
-        self.ban_attackers(now.at, out);
-        self.start_access_checks(now.at, out);
+        self.run_features(now.at, out);
     }
 
     pub(super) fn compose_report(&self, now: Now) -> Report {
-        Report {
+        let report = Report {
             from: self.me,
             incarnation: self.reporter.incarnation,
             sequence: self.reporter.sequence + 1,
@@ -95,41 +96,19 @@ impl Mesh {
                 digest: self.state.digest,
                 leader: self.raft.leader,
             },
-            services: self.services_seen(),
-            certificates: self.certificates_seen(),
-            certificate_claim: self.certificate_claim(self.reporter.sequence),
-            databases: self.databases_seen(),
-            backups: self.backups_seen(),
-            files: self.files_seen(),
-            firewall: self.host.firewall.clone(),
-            integrity: self.host.integrity.clone(),
-            access: self.access_seen(),
-            upkeep: self.upkeep_seen(now.at),
+            services: self.health.services_of(&self.state.site),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
-            fenced: self.fences.uncommitted_results(),
-            gate: self.gate.clone(),
-            unwell: self.health_problems(now.at),
-            traffic: self.traffic.clone(),
-            routing: self.routing_seen(),
-            forwarder: self.forwarder_seen(now.at),
+            gate: self.health.gate().clone(),
+            unwell: self.health.faults(now.at),
+            traffic: self.health.traffic().clone(),
+            routing: self.leases.routing_seen(),
             #[cfg(feature = "next")]
             next: "next".into(),
-        }
-    }
-
-    /// Only the services of the current site: checks of an earlier one may still deliver results.
-    fn services_seen(&self) -> Vec<(Name, ServiceSeen)> {
-        let current = self.services.iter().filter(|(name, _)| self.state.site.services.contains_key(*name));
-        current.map(|(name, seen)| (name.clone(), seen.clone())).collect()
-    }
-
-    /// Epochs are not compared, because a holder continues under later plans without routing again.
-    fn routing_seen(&self) -> Vec<RoutingSeen> {
-        let is_current =
-            |seen: &&RoutingSeen| self.serving.contains_key(&seen.endpoint) == seen.epoch.is_some();
-        self.routing.values().filter(is_current).cloned().collect()
+            ..Report::default()
+        };
+        self.with_observations(now.at, report)
     }
 
     fn leases_seen(&self, now: Instant) -> Vec<LeaseSeen> {
@@ -137,10 +116,10 @@ impl Mesh {
             endpoint: name.clone(),
             highest: lease.highest(),
             promised: promised(lease, now),
-            holding: self.serving.get(name).map(|s| s.epoch),
+            holding: self.serving().get(name).map(|serving| serving.epoch),
             yields: self.sanctions.yielded().contains(name),
         };
-        self.leases.iter().map(seen).collect()
+        self.leases.all().iter().map(seen).collect()
     }
 
     /// A peer that was never heard counts as silent since this start, once [`PATIENCE`] has passed.
@@ -148,9 +127,9 @@ impl Mesh {
         let unheard = Some(self.started).filter(|started| now.since(*started) >= PATIENCE);
         self.peers()
             .filter_map(|peer| {
-                let at = self.heard.get(&peer).copied().or(unheard)?;
+                let at = self.peer_table.heard(peer).or(unheard)?;
                 let heard_ms_ago = u32::try_from(now.since(at).as_ms()).unwrap_or(u32::MAX);
-                let rtt_us = self.rtt_us.get(&peer).copied().unwrap_or_default();
+                let rtt_us = self.peer_table.rtt_us(peer);
                 let (head, ssh) = (self.findings.chains.head(peer), self.external_checks.ssh(now, peer));
                 let (at, copy) = (self.peer_addresses.of(peer), self.peer_addresses.copy_of(now, peer));
                 let looked = self.external_checks.last_ssh_check(now, peer);
@@ -159,16 +138,12 @@ impl Mesh {
             .collect()
     }
 
-    pub(super) fn health_problems(&self, now: Instant) -> Vec<NodeFault> {
-        let stalled = (now < self.stalled_until).then_some(NodeFault::Stalled);
-        self.faults.iter().copied().chain(stalled).collect()
-    }
-
     /// Verifies a peer's own report, or handles one that it has forwarded.
     pub(super) fn take_report(
         &mut self,
         now: Instant,
-        (from, at): (NodeId, Option<IpAddr>),
+        from: NodeId,
+        at: Option<IpAddr>,
         bytes: &[u8],
         out: &mut Vec<Effect>,
     ) {
@@ -181,7 +156,7 @@ impl Mesh {
             Err(_) => None,
         };
         match verified {
-            Some(verified) => self.take_verified_report(now, (from, at), &verified, out),
+            Some(verified) => self.take_verified_report(now, from, at, &verified, out),
             None => self.findings.missing_reports.reports(now, from),
         }
     }
@@ -194,7 +169,8 @@ impl Mesh {
     pub(super) fn take_verified_report(
         &mut self,
         now: Instant,
-        (from, at): (NodeId, Option<IpAddr>),
+        from: NodeId,
+        at: Option<IpAddr>,
         verified: &VerifiedReport,
         out: &mut Vec<Effect>,
     ) {
@@ -208,7 +184,7 @@ impl Mesh {
         if self.findings.chains.hear(verified) {
             self.sanctions.expedite(now);
         }
-        if self.rows.get(&from).is_some_and(|row| report.place() <= row.report.place()) {
+        if self.peer_table.rows().get(&from).is_some_and(|row| report.place() <= row.report.place()) {
             return;
         }
         self.hear(now, from, out);
@@ -218,9 +194,7 @@ impl Mesh {
         if self.peer_addresses.see(from, at) {
             self.external_checks.check_soon(now, from);
         }
-        if self.memories.saw(report, &self.trail) {
-            out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
-        }
+        self.joining.take_report(report, out);
         self.sanctions.challenge_answered(from);
         if self.findings.hear(now, report, at, signed) {
             self.sanctions.expedite(now);
@@ -230,7 +204,7 @@ impl Mesh {
         }
         self.compare_heads(now, report, out);
         self.remember_row(Row { received: now, report: report.clone(), signed: signed.clone() });
-        self.publish_database_peers(now, out);
+        self.show_report_to_features(now, out);
         self.check_idle_holder(now, from);
         self.resend_if_peer_lags(now, from);
         self.judge_probes(now);
@@ -238,7 +212,7 @@ impl Mesh {
     }
 
     fn remember_row(&mut self, row: Row) {
-        let (now, before) = (row.received, self.rows.get(&row.report.from));
+        let (now, before) = (row.received, self.peer_table.rows().get(&row.report.from));
         self.forwarding.take_row(before, &row);
         if before.is_none_or(|before| differs_for_planner(&before.report, &row.report)) {
             self.leader_loop.expedite(now);
@@ -247,7 +221,7 @@ impl Mesh {
                 self.sanctions.expedite(now);
             }
         }
-        self.rows.insert(row.report.from, row);
+        self.peer_table.take_row(row);
     }
 
     pub(super) fn take_service(
@@ -257,10 +231,7 @@ impl Mesh {
         seen: Option<ServiceSeen>,
         out: &mut Vec<Effect>,
     ) {
-        match seen {
-            Some(seen) => drop(self.services.insert(name, seen)),
-            None => drop(self.services.remove(&name)),
-        }
+        self.health.take_service(name, seen);
         self.reporter.expedite();
         self.reconsider_all(now, out);
     }

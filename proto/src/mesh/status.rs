@@ -3,8 +3,6 @@
 use super::reports::promised;
 use super::{Mesh, Now};
 use crate::admin::{EndpointStatus, PeerStatus, Status, TransportSeen};
-use crate::limits::PATIENCE;
-use crate::liveness;
 use alloc::{string::String, vec::Vec};
 
 impl Mesh {
@@ -25,7 +23,7 @@ impl Mesh {
             rungs: Vec::new(),
             cases: self.sanctions.cases(now.at),
             evidence: self.sanctions.evidence(),
-            recipients: self.recipients(now.at),
+            recipients: if self.raft.leading { self.features.outbox.recipients(now.at) } else { Vec::new() },
             readable: self.upgrading.readable(),
             vendor: String::new(),
         }
@@ -35,13 +33,13 @@ impl Mesh {
         let others = self.state.members.keys().filter(|id| **id != self.me);
         others
             .map(|id| {
-                let heard = self.heard.get(id).copied();
-                let liveness = liveness::judge(*id, self.me, now.at, PATIENCE, heard, &self.rows);
-                let since = match self.liveness.get(id) {
-                    Some((known, since)) if *known == liveness => *since,
+                let heard = self.peer_table.heard(*id);
+                let liveness = self.peer_table.judge(now.at, self.me, *id);
+                let since = match self.peer_table.liveness(*id) {
+                    Some((known, since)) if known == liveness => since,
                     Some(_) | None => now.at,
                 };
-                let report = self.rows.get(id);
+                let report = self.peer_table.rows().get(id);
                 PeerStatus {
                     node: *id,
                     liveness,
@@ -56,10 +54,13 @@ impl Mesh {
     fn endpoints(&self, now: Now) -> Vec<EndpointStatus> {
         let endpoint = |(name, spec): (&crate::id::Name, &crate::site::EndpointSpec)| EndpointStatus {
             name: name.clone(),
-            serving: self.serving.get(name).map(|s| (s.epoch, s.until.since(now.at).as_ms())),
-            promised: self.leases.get(name).and_then(|lease| promised(lease, now.at)),
+            serving: self
+                .serving()
+                .get(name)
+                .map(|serving| (serving.epoch, serving.until.since(now.at).as_ms())),
+            promised: self.leases.all().get(name).and_then(|lease| promised(lease, now.at)),
             ready: self.is_ready(spec),
-            holding_page: self.serving.get(name).is_some_and(|s| s.holding_page),
+            holding_page: self.serving().get(name).is_some_and(|serving| serving.holding_page),
             trouble: self.trouble(name, spec),
         };
         self.state.site.endpoints.iter().map(endpoint).collect()

@@ -58,12 +58,12 @@ impl Mesh {
             return;
         }
         self.upgrading.due = now.after(READY_EVERY);
-        if !self.health_problems(now).is_empty() {
+        if !self.health.faults(now).is_empty() {
             return;
         }
         let version = self.upgrading.when.version_max;
         let declaration = Readiness { node: self.me, version, applied: self.state.applied };
-        let signed = self.reporter.key.sign(self.state.cluster, &declaration);
+        let signed = self.reporter.key().sign(self.state.cluster, &declaration);
         let signed = signed.expect("three numbers fit");
         for peer in self.peers() {
             send(out, peer, &Message::Ready(signed.clone()));

@@ -69,59 +69,18 @@ fn blind(node: String, seen: &TrafficSeen) -> Option<IncidentText> {
     }
 }
 
-/// The closing line of a flood or sensor incident, or `None` while it lasts.
-pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<IncidentText> {
-    let seen = |node: &NodeId| {
-        let node = inventory.nodes.get(node).filter(|node| node.liveness == Liveness::Up)?;
-        Some(&node.report.traffic)
-    };
-    match kind {
-        IncidentKind::OutboundFlood(node) => Some(match &seen(node)?.flood {
-            Some(flood) => outbound_ended(flood),
-            None => IncidentText::FloodOver,
-        }),
-        IncidentKind::InboundFlood(node) => {
-            Some(seen(node)?.attack.map_or(IncidentText::FloodOver, inbound_ended))
-        }
-        IncidentKind::SensorBlind(node) => {
-            let seen = seen(node)?;
-            (seen.blinded.is_empty() && seen.meddled.is_none()).then_some(IncidentText::SensorsSee)
-        }
-        IncidentKind::Move(_)
-        | IncidentKind::Vacant(_)
-        | IncidentKind::NodeLost(_)
-        | IncidentKind::ServiceDown(..)
-        | IncidentKind::NodeUnwell(_)
-        | IncidentKind::Voters
-        | IncidentKind::Roster
-        | IncidentKind::OrderRefused(_)
-        | IncidentKind::HostKey(_)
-        | IncidentKind::Demoted(_)
-        | IncidentKind::Neglect(_)
-        | IncidentKind::Trial
-        | IncidentKind::LockedOut(_)
-        | IncidentKind::Recovery
-        | IncidentKind::Drill(_)
-        | IncidentKind::Diverged(_)
-        | IncidentKind::Copied(_)
-        | IncidentKind::RoutingFailed(_)
-        | IncidentKind::Certificate(..)
-        | IncidentKind::ForwardingFailed(_)
-        | IncidentKind::Database(_)
-        | IncidentKind::DatabaseDown(_)
-        | IncidentKind::Backup(_)
-        | IncidentKind::Files(_)
-        | IncidentKind::Firewall(_)
-        | IncidentKind::Integrity(_)
-        | IncidentKind::Access(_)
-        | IncidentKind::LoginFails(_)
-        | IncidentKind::OpenPorts(_)
-        | IncidentKind::Rebuild(_)
-        | IncidentKind::Locked(_)
-        | IncidentKind::Configuration(_)
-        | IncidentKind::ErrorPage(_)
-        | IncidentKind::Isolated(_) => None,
-    }
+/// The closing line of an incident for which [`current`] has no line, or `None` until the node reports.
+pub(super) fn outbound_ending(inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    Some(inventory.live_report(node)?.traffic.flood.as_ref().map_or(IncidentText::FloodOver, outbound_ended))
+}
+
+pub(super) fn inbound_ending(inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    Some(inventory.live_report(node)?.traffic.attack.map_or(IncidentText::FloodOver, inbound_ended))
+}
+
+pub(super) fn sensor_ending(inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    let seen = &inventory.live_report(node)?.traffic;
+    (seen.blinded.is_empty() && seen.meddled.is_none()).then_some(IncidentText::SensorsSee)
 }
 
 fn outbound_ended(flood: &Flood) -> IncidentText {

@@ -4,7 +4,7 @@
 //! sent one follower a different log.
 //!
 //! **Invariant.** Only digests of the same entry are compared, and only a majority of voters defines the
-//! correct one. A single lying node cannot make another node rebuild its state.
+//! correct one. A single lying node cannot make another node reload its state.
 
 use crate::id::NodeId;
 use crate::incident::IncidentKind;
@@ -25,7 +25,7 @@ pub(super) fn current(
 }
 
 /// Whether a node's state differs from that of a majority of voters. `None` if no majority agrees at the
-/// node's applied index, or if the mesh version is too old for a rebuild.
+/// node's applied index, or if the mesh version is too old for a reload.
 #[must_use]
 pub(crate) fn differs<'a>(
     state: &State,

@@ -1,13 +1,14 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
-use super::{
-    alarms, backups, certificates, databases, digests, error_pages, files, forwarders, host_keys, hosts,
-    routing, upkeep,
-};
+use super::{alarms, digests, error_pages, host_keys, routing};
 use crate::codec;
 use crate::command::Command;
+use crate::features::{
+    access, backup, certificates, configuration, database, files, firewall, forwarding, integrity, locks,
+    rebuild,
+};
 use crate::id::{Name, NodeId};
-use crate::incident::{Incident, IncidentKind, Line};
+use crate::incident::{Ends, Incident, IncidentKind, Line, Lines};
 use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
@@ -30,10 +31,11 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(host_keys::current(state, inventory, *id));
         current.extend(host_keys::locked_out(state, inventory, *id));
         current.extend(state.access_lines(*id, &state.judge_access(*id, inventory.live_reports())));
-        current.extend(hosts::current(state, inventory, *id, unix_ms));
+        current.extend(firewall::planner::current(state, inventory, *id));
+        current.extend(integrity::planner::current(state, inventory, *id, unix_ms));
         current.extend(copied(state, inventory, *id));
-        current.extend(certificates::current(state, inventory, *id));
-        current.extend(forwarders::current(state, inventory, *id));
+        current.extend(certificates::planner::current(state, inventory, *id));
+        current.extend(forwarding::planner::current(state, inventory, *id));
         let failing = inventory.down(*id, &state.site);
         current.extend(failing.map(|(service, why)| {
             (
@@ -45,10 +47,13 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let vacant = state.plans.keys().filter(|name| is_vacant(inventory, name));
     current.extend(vacant.map(|name| (IncidentKind::Vacant(name.clone()), IncidentText::Vacant)));
     current.extend(routing::failures(state, inventory));
-    current.extend(databases::current(state, inventory));
-    current.extend(backups::current(state, inventory));
-    current.extend(files::current(state, inventory));
-    current.extend(upkeep::current(state, inventory));
+    current.extend(database::planner::current(state, inventory));
+    current.extend(backup::planner::current(state, inventory));
+    current.extend(files::planner::current(state, inventory));
+    current.extend(rebuild::planner::current(state, inventory));
+    current.extend(locks::planner::current(state, inventory));
+    current.extend(configuration::planner::current(state, inventory));
+
     current.extend(error_pages::current(state, inventory));
     // A new mesh has its first site a moment before it has the version for that site's incidents.
     current.retain(|(kind, _)| {
@@ -67,7 +72,9 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let closed = state
         .incidents
         .iter()
-        .filter(|i| i.closed_unix_ms.is_none() && current.iter().all(|(kind, _)| *kind != i.matter))
+        .filter(|incident| {
+            incident.closed_unix_ms.is_none() && current.iter().all(|(kind, _)| *kind != incident.matter)
+        })
         .filter_map(|incident| match ending(state, inventory, incident) {
             Ending::NotYet => None,
             Ending::Silent => Some((incident.matter.clone(), None, true)),
@@ -82,50 +89,14 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         .collect()
 }
 
-/// Incidents about floods, sensors, data and hosts get a line for each new fact. All others get only their opening line.
 fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> bool {
     let Some(incident) = state.incidents.open(kind) else { return true };
-    match kind {
-        IncidentKind::OutboundFlood(_)
-        | IncidentKind::InboundFlood(_)
-        | IncidentKind::SensorBlind(_)
-        | IncidentKind::Backup(_)
-        | IncidentKind::Files(_)
-        | IncidentKind::Firewall(_)
-        | IncidentKind::Integrity(_)
-        | IncidentKind::Access(_)
-        | IncidentKind::OpenPorts(_)
-        | IncidentKind::Rebuild(_)
-        | IncidentKind::Configuration(_)
-        | IncidentKind::Database(_) => {
+    match kind.traits().lines {
+        Lines::First => false,
+        Lines::Each => {
             let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
         }
-        IncidentKind::Move(_)
-        | IncidentKind::Vacant(_)
-        | IncidentKind::NodeLost(_)
-        | IncidentKind::ServiceDown(..)
-        | IncidentKind::NodeUnwell(_)
-        | IncidentKind::Voters
-        | IncidentKind::Roster
-        | IncidentKind::OrderRefused(_)
-        | IncidentKind::HostKey(_)
-        | IncidentKind::Demoted(_)
-        | IncidentKind::Neglect(_)
-        | IncidentKind::Trial
-        | IncidentKind::LockedOut(_)
-        | IncidentKind::LoginFails(_)
-        | IncidentKind::Recovery
-        | IncidentKind::Drill(_)
-        | IncidentKind::Diverged(_)
-        | IncidentKind::Copied(_)
-        | IncidentKind::RoutingFailed(_)
-        | IncidentKind::Certificate(..)
-        | IncidentKind::ForwardingFailed(_)
-        | IncidentKind::DatabaseDown(_)
-        | IncidentKind::Locked(_)
-        | IncidentKind::ErrorPage(_)
-        | IncidentKind::Isolated(_) => false,
     }
 }
 
@@ -159,9 +130,10 @@ fn copied(state: &State, inventory: &Inventory, id: NodeId) -> Option<(IncidentK
 
 /// Whether no live node holds or has promised the endpoint, although all have been up long enough to do so.
 fn is_vacant(inventory: &Inventory, name: &Name) -> bool {
-    let mut up = inventory.nodes.values().filter(|n| n.liveness == Liveness::Up).peekable();
-    let idle =
-        |node: &NodeNow| node.report.lease(name).is_none_or(|l| l.holding.is_none() && l.promised.is_none());
+    let mut up = inventory.nodes.values().filter(|node| node.liveness == Liveness::Up).peekable();
+    let idle = |node: &NodeNow| {
+        node.report.lease(name).is_none_or(|lease| lease.holding.is_none() && lease.promised.is_none())
+    };
     up.peek().is_some() && up.all(|node| node.since >= INCIDENT_AFTER && idle(node))
 }
 
@@ -174,63 +146,23 @@ enum Ending {
 
 fn ending(state: &State, inventory: &Inventory, incident: &Incident) -> Ending {
     let kind = &incident.matter;
-    // These are single events and need no closing line.
-    if matches!(
-        kind,
-        IncidentKind::Voters | IncidentKind::Roster | IncidentKind::Recovery | IncidentKind::OrderRefused(_)
-    ) {
-        return Ending::Silent;
+    match (kind.traits().ends, kind.node()) {
+        (Ends::AtOnce, _) => Ending::Silent,
+        (Ends::WithNode | Ends::WithRemoval, Some(node)) if !state.members.contains_key(&node) => {
+            Ending::With(IncidentText::NodeRemoved)
+        }
+        (Ends::WithNode, Some(node)) if state.is_isolated(node) => {
+            Ending::With(IncidentText::NodeIsolated { node: state.name_of(node) })
+        }
+        (Ends::WithNode | Ends::WithRemoval | Ends::WithProblem, _) => {
+            last_line(state, inventory, kind).map_or(Ending::NotYet, Ending::With)
+        }
     }
-    last_line(state, inventory, kind).map_or(Ending::NotYet, Ending::With)
 }
 
 /// The closing line of an incident, or `None` while it lasts.
 fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Option<IncidentText> {
     match kind {
-        IncidentKind::NodeLost(node)
-        | IncidentKind::ServiceDown(node, _)
-        | IncidentKind::NodeUnwell(node)
-        | IncidentKind::OutboundFlood(node)
-        | IncidentKind::InboundFlood(node)
-        | IncidentKind::SensorBlind(node)
-        | IncidentKind::HostKey(node)
-        | IncidentKind::LockedOut(node)
-        | IncidentKind::Demoted(node)
-        | IncidentKind::Neglect(node)
-        | IncidentKind::Diverged(node)
-        | IncidentKind::Copied(node)
-        | IncidentKind::Firewall(node)
-        | IncidentKind::Integrity(node)
-        | IncidentKind::Access(node)
-        | IncidentKind::LoginFails(node)
-        | IncidentKind::OpenPorts(node)
-        | IncidentKind::Locked(node)
-        | IncidentKind::Isolated(node)
-            if !state.members.contains_key(node) =>
-        {
-            Some(IncidentText::NodeRemoved)
-        }
-        IncidentKind::NodeLost(node)
-        | IncidentKind::ServiceDown(node, _)
-        | IncidentKind::NodeUnwell(node)
-        | IncidentKind::OutboundFlood(node)
-        | IncidentKind::InboundFlood(node)
-        | IncidentKind::SensorBlind(node)
-        | IncidentKind::HostKey(node)
-        | IncidentKind::LockedOut(node)
-        | IncidentKind::Demoted(node)
-        | IncidentKind::Neglect(node)
-        | IncidentKind::Diverged(node)
-        | IncidentKind::Copied(node)
-        | IncidentKind::Firewall(node)
-        | IncidentKind::Integrity(node)
-        | IncidentKind::Access(node)
-        | IncidentKind::LoginFails(node)
-        | IncidentKind::OpenPorts(node)
-            if state.is_isolated(*node) =>
-        {
-            Some(IncidentText::NodeIsolated { node: state.name_of(*node) })
-        }
         // An isolation stays open until an operator removes the node. The others are closed by the code that
         // opens them.
         IncidentKind::Isolated(_)
@@ -269,24 +201,22 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
             Some(IncidentText::EndpointRemoved)
         }
         IncidentKind::Database(name) | IncidentKind::DatabaseDown(name) => {
-            databases::ending(state, inventory, name)
+            database::planner::ending(state, inventory, name)
         }
-        IncidentKind::Firewall(node) => hosts::firewall_ending(state, inventory, *node),
+        IncidentKind::Firewall(node) => firewall::planner::ending(state, inventory, *node),
         IncidentKind::Integrity(node) | IncidentKind::Access(node) => {
-            hosts::files_ending(state, inventory, *node)
+            integrity::planner::ending(state, inventory, *node)
         }
-        IncidentKind::LoginFails(node) => hosts::login_ending(state, inventory, *node),
-        IncidentKind::OpenPorts(node) => hosts::ports_ending(state, inventory, *node),
-        // The last step closes it. A line that is committed after that step opens another one.
-        IncidentKind::Rebuild(old) => state.rebuild_of(*old).is_none().then_some(IncidentText::RebuildEnded),
-        // The node that asks the provider may be silent, so the locked server must be back, too.
-        IncidentKind::Locked(node) => inventory.is_up(*node).then_some(IncidentText::Unlocked),
-        IncidentKind::Configuration(name) => upkeep::configuration_ending(state, name),
+        IncidentKind::LoginFails(node) => access::planner::login_ending(state, inventory, *node),
+        IncidentKind::OpenPorts(node) => access::planner::ports_ending(state, inventory, *node),
+        IncidentKind::Rebuild(old) => rebuild::planner::ending(state, *old),
+        IncidentKind::Locked(node) => locks::planner::ending(inventory, *node),
+        IncidentKind::Configuration(name) => configuration::planner::ending(state, name),
         IncidentKind::ErrorPage(name) => error_pages::ending(state, inventory, name),
-        IncidentKind::Backup(name) => backups::ending(state, inventory, name),
-        IncidentKind::Files(name) => files::ending(state, inventory, name),
-        IncidentKind::ForwardingFailed(node) => forwarders::ending(state, inventory, *node),
-        IncidentKind::Certificate(node, name) => certificates::ending(state, inventory, *node, name),
+        IncidentKind::Backup(name) => backup::planner::ending(state, inventory, name),
+        IncidentKind::Files(name) => files::planner::ending(state, inventory, name),
+        IncidentKind::ForwardingFailed(node) => forwarding::planner::ending(state, inventory, *node),
+        IncidentKind::Certificate(node, name) => certificates::planner::ending(state, inventory, *node, name),
         IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),
         IncidentKind::Vacant(endpoint) => {
             let holder = inventory.holder(endpoint)?.from;
@@ -297,11 +227,11 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
             let holder = plan.seats.first()?.node;
             let report = inventory.live_report(holder)?;
             let mut leases = report.leases.iter().filter(|lease| lease.endpoint == *endpoint);
-            let serves = leases.any(|l| l.holding.is_some_and(|epoch| epoch.plan >= plan.index));
+            let serves = leases.any(|lease| lease.holding.is_some_and(|epoch| epoch.plan >= plan.index));
             serves.then(|| IncidentText::Serves { node: state.name_of(holder) })
         }
-        kind @ (IncidentKind::OutboundFlood(_)
-        | IncidentKind::InboundFlood(_)
-        | IncidentKind::SensorBlind(_)) => alarms::ending(inventory, kind),
+        IncidentKind::OutboundFlood(node) => alarms::outbound_ending(inventory, *node),
+        IncidentKind::InboundFlood(node) => alarms::inbound_ending(inventory, *node),
+        IncidentKind::SensorBlind(node) => alarms::sensor_ending(inventory, *node),
     }
 }

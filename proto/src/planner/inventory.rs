@@ -34,23 +34,25 @@ impl Inventory {
     /// Whether a node is up and all services of `spec` are healthy on it.
     #[must_use]
     pub fn is_ready(&self, node: NodeId, spec: &EndpointSpec) -> bool {
-        self.nodes.get(&node).is_some_and(|n| n.liveness == Liveness::Up && serves(&n.report, spec))
+        self.nodes
+            .get(&node)
+            .is_some_and(|found| found.liveness == Liveness::Up && serves(&found.report, spec))
     }
 
     /// Whether most other nodes reach `node`.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(|n| n.liveness == Liveness::Up)
+        self.nodes.get(&node).is_some_and(|found| found.liveness == Liveness::Up)
     }
 
     /// Whether a node has been silent for `span`. A leader that has just started knows nothing of it yet.
     #[must_use]
     pub fn is_lost(&self, node: NodeId, span: Span) -> bool {
         self.live_report(node).is_none()
-            && self
-                .nodes
-                .get(&node)
-                .map_or_else(|| self.nodes.values().all(|it| it.since >= span), |it| it.since >= span)
+            && self.nodes.get(&node).map_or_else(
+                || self.nodes.values().all(|node| node.since >= span),
+                |found| found.since >= span,
+            )
     }
 
     /// The signed reports of nodes that are up, as evidence.
@@ -65,13 +67,13 @@ impl Inventory {
 
     /// The reports of all nodes that are up.
     pub fn live_reports(&self) -> impl Iterator<Item = &Report> {
-        self.nodes.values().filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report)
+        self.nodes.values().filter(|node| node.liveness == Liveness::Up).map(|found| &*found.report)
     }
 
     /// The report of `node`, if it is up.
     #[must_use]
     pub fn live_report(&self, node: NodeId) -> Option<&Report> {
-        self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report)
+        self.nodes.get(&node).filter(|found| found.liveness == Liveness::Up).map(|found| &*found.report)
     }
 
     /// The report of a node that is up and holds the endpoint.
@@ -82,13 +84,14 @@ impl Inventory {
 
     /// The reports of those of `nodes` that are up.
     pub fn reports_of_live<'a>(&'a self, nodes: &'a BTreeSet<NodeId>) -> impl Iterator<Item = &'a Report> {
-        self.live_reports().filter(|r| nodes.contains(&r.from))
+        self.live_reports().filter(|report| nodes.contains(&report.from))
     }
 
     /// The services that a node reports as down, each with the reason.
     pub fn down<'a>(&'a self, node: NodeId, site: &'a Site) -> impl Iterator<Item = (&'a Name, &'a str)> {
-        let report = self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report);
-        report.into_iter().flat_map(|r| &r.services).filter_map(|(name, seen)| match seen {
+        let report =
+            self.nodes.get(&node).filter(|found| found.liveness == Liveness::Up).map(|found| &*found.report);
+        report.into_iter().flat_map(|report| &report.services).filter_map(|(name, seen)| match seen {
             ServiceSeen::Down(reason) if site.services.contains_key(name) => Some((name, reason.as_str())),
             ServiceSeen::Down(_) | ServiceSeen::Unknown | ServiceSeen::Healthy | ServiceSeen::Ailing(_) => {
                 None

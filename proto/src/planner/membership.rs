@@ -55,7 +55,7 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
     let settled = Span::from_ms(state.site.charter.promote_after_ms.into());
     let returned = |node: &NodeId| {
         let up = inventory.is_up(*node);
-        up && inventory.nodes.get(node).is_some_and(|n| n.since >= settled)
+        up && inventory.nodes.get(node).is_some_and(|found| found.since >= settled)
     };
     let missing: Vec<NodeId> = state
         .members
@@ -70,8 +70,11 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
     let gone = config.voters.iter().filter(|node| !inventory.is_up(**node));
     changes.extend(gone.map(|node| (Change::Remove(*node), Cause::Unreached)));
     let full = inventory.reports_of_live(&config.voters).filter(|report| report.full_ms().is_some());
-    changes
-        .extend(full.map(|it| (Change::Remove(it.from), Cause::DiskFull { node: state.name_of(it.from) })));
+    changes.extend(
+        full.map(|report| {
+            (Change::Remove(report.from), Cause::DiskFull { node: state.name_of(report.from) })
+        }),
+    );
     changes
 }
 

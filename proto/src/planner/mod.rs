@@ -7,16 +7,9 @@
 
 mod addresses;
 mod alarms;
-mod backups;
-mod certificates;
-mod databases;
 mod digests;
 mod error_pages;
-mod fences;
-mod files;
-mod forwarders;
 mod host_keys;
-mod hosts;
 mod incidents;
 pub mod inventory;
 mod invitations;
@@ -25,13 +18,13 @@ mod membership;
 mod plans;
 mod probation;
 mod routing;
-mod upkeep;
 pub mod what_if;
 
 pub(crate) use digests::differs;
 
 use crate::command::Command;
 use crate::config::Change;
+use crate::features::{absence, configuration, database, fence, integrity, rebuild};
 use crate::inventory::Inventory;
 use crate::limits::PROPOSALS_MAX;
 use crate::state::State;
@@ -46,22 +39,24 @@ pub fn next_voters(state: &State, inventory: &Inventory) -> Option<Change> {
 /// Everything that a leader should propose now, the most urgent first, at most [`PROPOSALS_MAX`].
 #[must_use]
 pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
-    let takeovers = databases::takeovers(state, inventory, unix_ms);
+    let takeovers = database::planner::takeovers(state, inventory, unix_ms);
     // A new plan for the endpoint would void the evidence of a fast takeover, so it waits for the next round.
     if !takeovers.is_empty() {
         return takeovers;
     }
     let mut commands = plans::plan(state, inventory, unix_ms);
-    commands.extend(databases::plan(state, inventory, unix_ms));
+    commands.extend(database::planner::plan(state, inventory, unix_ms));
     commands.extend(membership::plan(state, inventory, unix_ms));
-    commands.extend(fences::plan(state, inventory, unix_ms));
+    commands.extend(fence::planner::plan(state, inventory, unix_ms));
     commands.extend(host_keys::plan(state, inventory));
     commands.extend(addresses::plan(state, inventory));
     commands.extend(probation::plan(state, inventory, unix_ms));
     commands.extend(invitations::plan(state, inventory));
-    commands.extend(upkeep::plan(state, inventory, unix_ms));
+    commands.extend(absence::planner::plan(state, inventory, unix_ms));
+    commands.extend(rebuild::planner::plan(state, inventory, unix_ms));
+    commands.extend(configuration::planner::plan(state, inventory));
     commands.extend(incidents::plan(state, inventory, unix_ms));
-    commands.extend(hosts::plan(state, inventory));
+    commands.extend(integrity::planner::plan(state, inventory));
     commands.truncate(PROPOSALS_MAX);
     commands
 }

@@ -60,8 +60,8 @@ fn succeed(
         .into_iter()
         .find(|node| witnesses(*node).len() >= state.config.takeover_quorum())?;
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
-    let (because, cause) =
-        cause(state, inventory, spec, plan).map_or_else(Default::default, |it| stored(state.version, it));
+    let (because, cause) = cause(state, inventory, spec, plan)
+        .map_or_else(Default::default, |cause| stored(state.version, cause));
     let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
     Some((order(state, inventory, spec, Some(successor)), reason))
 }
@@ -78,7 +78,7 @@ fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan)
         Some((service, output)) => {
             Cause::ServiceFailed { service: service.clone(), node, output: bounded_text(output) }
         }
-        None if inventory.live_report(old).is_some_and(|it| it.full_ms().is_some()) => {
+        None if inventory.live_report(old).is_some_and(|report| report.full_ms().is_some()) => {
             Cause::DiskFull { node }
         }
         None => Cause::LeaseEnded { node },
@@ -101,11 +101,11 @@ fn refresh(
     spec: &EndpointSpec,
     plan: &Plan,
 ) -> Option<(Vec<Successor>, PlanReason)> {
-    let keep = plan.seats.first().map(|s| s.node).filter(|node| state.candidates().contains(node));
+    let keep = plan.seats.first().map(|seat| seat.node).filter(|node| state.candidates().contains(node));
     let wanted = order(state, inventory, spec, keep);
-    let nodes = |seats: &[Successor]| seats.iter().map(|s| s.node).collect::<BTreeSet<_>>();
+    let nodes = |seats: &[Successor]| seats.iter().map(|seat| seat.node).collect::<BTreeSet<_>>();
     let slower = |successor: &Successor| {
-        wanted.iter().any(|w| w.node == successor.node && w.slack_ms > successor.slack_ms)
+        wanted.iter().any(|seat| seat.node == successor.node && seat.slack_ms > successor.slack_ms)
     };
     let outdated = nodes(&plan.seats) != nodes(&wanted)
         || plan.lease_ms != spec.lease_ms
@@ -151,7 +151,7 @@ fn has_better_successor(
     wanted: &[Successor],
 ) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
-    let settled = inventory.nodes.get(&next.node).is_none_or(|n| n.since >= REORDER_AFTER);
+    let settled = inventory.nodes.get(&next.node).is_none_or(|found| found.since >= REORDER_AFTER);
     next.node != better.node
         && settled
         && !inventory.is_ready(next.node, spec)
@@ -163,7 +163,7 @@ fn has_better_successor(
 fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option<NodeId>) -> Vec<Successor> {
     let mut nodes: Vec<NodeId> = state.candidates().into_iter().collect();
     let preference = |node: NodeId| {
-        let name = state.members.get(&node).map(|m| &m.name);
+        let name = state.members.get(&node).map(|member| &member.name);
         spec.prefer.iter().position(|wanted| Some(wanted) == name).unwrap_or(usize::MAX)
     };
     nodes.sort_by_key(|node| {
@@ -172,6 +172,7 @@ fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option
     });
     // A larger slack would make the plan invalid. A node whose gate really needs more does not use the plan.
     let most = u32::try_from(GATE_SLACK_MAX.as_ms()).unwrap_or(u32::MAX);
-    let slack = |node: NodeId| inventory.nodes.get(&node).map_or(0, |n| n.report.gate.slack_ms.min(most));
+    let slack =
+        |node: NodeId| inventory.nodes.get(&node).map_or(0, |found| found.report.gate.slack_ms.min(most));
     nodes.into_iter().map(|node| Successor { node, slack_ms: slack(node) }).collect()
 }

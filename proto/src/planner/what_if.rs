@@ -7,6 +7,7 @@
 //! **Invariant.** Pure: the given state does not change. A node that does not report now counts as lost.
 
 use crate::config::Confirmation;
+use crate::features::database::spec::Alone;
 use crate::id::{Name, NodeId};
 use crate::inventory::{Inventory, NodeNow};
 use crate::isolation::Sanction;
@@ -17,7 +18,6 @@ use crate::reason::Refusal;
 use crate::report::{Reach, Report, ServiceSeen};
 use crate::roster::{Member, Role, Standing};
 use crate::sign::{SecretKey, Signed};
-use crate::site::database::Alone;
 use crate::state::State;
 use crate::time::Span;
 use alloc::{
@@ -223,7 +223,7 @@ impl SimulatedMesh {
         if !self.decides() || endpoints.keys().any(|name| self.server_of(name).is_none()) {
             return 0;
         }
-        let up = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|n| self.up.contains_key(n)).count();
+        let up = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|node| self.up.contains_key(node)).count();
         let voting = up(&self.state.config.voters).saturating_sub(self.state.config.takeover_quorum());
         let serving = up(&self.state.candidates()).saturating_sub(1);
         let of_databases =

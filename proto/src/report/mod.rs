@@ -6,9 +6,8 @@
 //! **Invariant.** (incarnation, sequence) of one key never repeats; `previous` is the hash of the statement
 //! before it in the same incarnation.
 
-pub mod certificates;
-pub mod forecast;
 pub mod history;
+pub mod inspection;
 pub mod outside;
 pub mod routing;
 pub mod upkeep;
@@ -16,17 +15,19 @@ mod verified;
 
 pub use verified::VerifiedReport;
 
-use crate::backup::BackupSeen;
 use crate::codec::versions::is_default;
 use crate::config::Confirmation;
-use crate::database::{DatabaseSeen, DatabasesSeen};
-use crate::fence::Fenced;
-use crate::files::FilesSeen;
+use crate::features::access::AccessSeen;
+use crate::features::backup::BackupSeen;
+use crate::features::certificates::seen::{CertificateClaim, CertificateSeen};
+use crate::features::configuration::ConfigurationSeen;
+use crate::features::database::{DatabaseSeen, DatabasesSeen};
+use crate::features::fence::Fenced;
+use crate::features::files::FilesSeen;
+use crate::features::firewall::FirewallSeen;
+use crate::features::forwarding::ForwarderSeen;
+use crate::features::integrity::baseline::IntegritySeen;
 use crate::flood::monitor::TrafficSeen;
-use crate::forward::ForwarderSeen;
-use crate::host::FirewallSeen;
-use crate::host::access::AccessSeen;
-use crate::host::baseline::IntegritySeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::limits::REPORT_FRAME_BYTES_MAX;
@@ -39,9 +40,9 @@ use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::V
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use upkeep::{ConfigurationSeen, UpkeepSeen};
+use upkeep::UpkeepSeen;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The author, whose key must sign the report.
     pub from: NodeId,
@@ -77,10 +78,10 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "is_default")]
     pub forwarder: Option<ForwarderSeen>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub certificates: Vec<certificates::CertificateSeen>,
+    pub certificates: Vec<CertificateSeen>,
     /// One of its certificates in full. They take turns.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub certificate_claim: Option<Box<certificates::CertificateClaim>>,
+    pub certificate_claim: Option<Box<CertificateClaim>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub databases: Option<Arc<DatabasesSeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -316,8 +317,10 @@ impl Report {
     /// What is wrong with a database or the relay on this server, whose name is `node`, and what to do.
     #[must_use]
     pub fn database_problems(&self, name: &Name, node: &str) -> Vec<String> {
-        let of_copy =
-            self.database(name).and_then(|seen| seen.problem.as_ref()).map(|it| it.advice(name, node));
+        let of_copy = self
+            .database(name)
+            .and_then(|seen| seen.problem.as_ref())
+            .map(|problem| problem.advice(name, node));
         let of_relay = self.databases.as_ref().and_then(|seen| seen.relay_problem.as_ref());
         of_copy.into_iter().chain(of_relay.map(|why| alloc::format!("{node} {why}"))).collect()
     }
@@ -359,3 +362,7 @@ pub fn serves(report: &Report, spec: &EndpointSpec) -> bool {
 pub fn link(signed: &Signed<Report>) -> [u8; 32] {
     Sha256::digest(signed.bytes()).into()
 }
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use crate::features::{absence::forecast, certificates::seen as certificates};

@@ -5,8 +5,7 @@
 //! behaviour unchanged. These checks are cheap, need no access to the other host, and can be repeated by any
 //! node.
 
-use crate::host::access::LoginResult;
-use crate::id::{Name, NodeId};
+use crate::id::{Name, NodeId, PublicKey};
 use crate::plan::Epoch;
 use crate::service::StatusRange;
 pub use crate::site::Watch;
@@ -139,27 +138,14 @@ pub enum Front {
     Nothing,
 }
 
-/// An access check to run once: see [`crate::host::access`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AccessCheck {
-    /// Offers a random key, then this node's own, at the first address that shows `host_key`.
-    Login { node: NodeId, at: Vec<SocketAddr>, host_key: HostKey, user: String },
-    /// Connects to each port at each address.
-    Ports { node: NodeId, at: Vec<IpAddr>, ports: Vec<u16> },
-}
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use crate::features::access::{AccessCheck, AccessResult};
 
-/// The result of an [`AccessCheck`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AccessResult {
-    /// `None` if the check did not get as far as this node's key.
-    Login {
-        node: NodeId,
-        result: Option<LoginResult>,
-    },
-    Ports {
-        node: NodeId,
-        open: Vec<u16>,
-    },
+/// A key in the wire format of SSH (RFC 8709 §4).
+#[must_use]
+pub fn ssh_key(key: &PublicKey) -> Vec<u8> {
+    [b"\0\0\0\x0bssh-ed25519\0\0\0\x20", &key.0[..]].concat()
 }
 
 #[cfg(test)]

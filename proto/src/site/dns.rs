@@ -10,7 +10,7 @@
 //! Deliberately absent: the list of services and their APIs, which are in the node crate.
 
 use crate::id::ClusterId;
-use crate::lease::tiebreaker::TICKET_PREFIX;
+use crate::lease::tiebreaker::BALLOT_PREFIX;
 use crate::plan::Epoch;
 use crate::time::Span;
 use alloc::{
@@ -125,17 +125,17 @@ pub struct Records {
 }
 
 impl Records {
-    /// The ticket of the [tiebreaker](crate::lease::tiebreaker), a TXT record next to the ownership record.
+    /// The ballot of the [tiebreaker](crate::lease::tiebreaker), a TXT record next to the ownership record.
     #[must_use]
-    pub fn ticket(&self) -> Option<String> {
-        self.marks.iter().find(|text| text.starts_with(TICKET_PREFIX)).cloned()
+    pub fn ballot(&self) -> Option<String> {
+        self.marks.iter().find(|text| text.starts_with(BALLOT_PREFIX)).cloned()
     }
 
-    /// The same records with another ticket, or with none.
+    /// The same records with another ballot, or with none.
     #[must_use]
-    pub fn with_ticket(&self, ticket: Option<String>) -> Self {
-        let others = self.marks.iter().filter(|text| !text.starts_with(TICKET_PREFIX)).cloned();
-        Self { marks: others.chain(ticket).collect(), ..self.clone() }
+    pub fn with_ballot(&self, ballot: Option<String>) -> Self {
+        let others = self.marks.iter().filter(|text| !text.starts_with(BALLOT_PREFIX)).cloned();
+        Self { marks: others.chain(ballot).collect(), ..self.clone() }
     }
 }
 
@@ -199,7 +199,7 @@ impl Writer {
     /// Decides what to do about `found`. `held` is how long the lease has been held; `servers` are the
     /// addresses of all nodes.
     pub fn next(&mut self, found: &Records, held: Span, servers: &BTreeSet<IpAddr>) -> Step {
-        let wanted = self.wanted.with_ticket(found.ticket());
+        let wanted = self.wanted.with_ballot(found.ballot());
         if *found == wanted {
             self.written = true;
             return Step::Rest;
@@ -281,11 +281,11 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_leaves_the_ticket_of_the_tiebreaker_in_place() {
-        let (mut writer, ticket) = (writer(epoch(9, 1)), Some(format!("{TICKET_PREFIX}node=2")));
-        let wanted = writer.wanted().with_ticket(ticket.clone());
-        assert_eq!((wanted.marks.len(), wanted.ticket()), (2, ticket.clone()));
-        let found = left(MESH, epoch(9, 0), 1).with_ticket(ticket);
+    fn a_holder_leaves_the_ballot_of_the_tiebreaker_in_place() {
+        let (mut writer, ballot) = (writer(epoch(9, 1)), Some(format!("{BALLOT_PREFIX}node=2")));
+        let wanted = writer.wanted().with_ballot(ballot.clone());
+        assert_eq!((wanted.marks.len(), wanted.ballot()), (2, ballot.clone()));
+        let found = left(MESH, epoch(9, 0), 1).with_ballot(ballot);
         assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Write(wanted.clone()));
         assert_eq!(writer.next(&wanted, NO_TIME, &servers()), Step::Rest);
     }

@@ -187,7 +187,7 @@ impl Prefix {
         self.contains(other.address) || other.contains(self.address)
     }
 
-    pub(super) fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
+    pub(crate) fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
         let (value, width) = match self.address {
             IpAddr::V4(address) => (u128::from(u32::from(address)), 32),
             IpAddr::V6(address) => (u128::from(address), 128),

@@ -3,37 +3,43 @@
 //! A [`Site`] that passes [`Site::check`] can be served. Parsing files, with their lines and units, is done
 //! by the CLI.
 
-pub mod backup;
 pub mod bans;
-pub mod certificate;
-pub mod configuration;
-pub mod database;
 pub mod dns;
-pub mod fence;
-pub mod files;
-pub mod firewall;
 pub mod floating_ip;
 pub mod guard;
 pub mod health;
-pub mod integrity;
-pub mod public;
-pub mod rebuild;
+pub mod holding;
+mod ports;
+mod reload;
+pub mod values;
 mod watch;
 
-pub use public::HoldingText;
+pub use holding::HoldingText;
+pub use ports::Ports;
+pub use reload::Reload;
 pub use watch::Watch;
-pub(crate) mod recipients;
 pub mod service;
 
 use crate::codec::versions::is_default;
 use crate::dns::Dns;
-use crate::fence::FencePolicy;
+use crate::features;
+use crate::features::abuse::spec::AbuseSpec;
+use crate::features::backup::spec::BackupSpec;
+use crate::features::certificates::spec::CertificateSpec;
+use crate::features::configuration::spec::ConfigurationSpec;
+use crate::features::database::spec::DatabaseSpec;
+use crate::features::fence::spec::FencePolicy;
+use crate::features::files::spec::FilesSpec;
+use crate::features::firewall::spec::Firewall;
+use crate::features::forwarding::Forward;
+use crate::features::integrity::spec::IntegrityPolicy;
+use crate::features::notify::spec::Channel;
+use crate::features::rebuild::spec::RebuildPolicy;
+use crate::features::status_page::spec::StatusPageSpec;
 use crate::floating_ip::FloatingIp;
-use crate::forward::Forward;
 use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
-use crate::recipients::Channel;
 use crate::service::{Service, is_host};
 use alloc::{
     boxed::Box,
@@ -61,25 +67,25 @@ pub struct Site {
     /// The recipients of notifications.
     pub notify: BTreeMap<Name, Channel>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub certificates: BTreeMap<Name, certificate::CertificateSpec>,
+    pub certificates: BTreeMap<Name, CertificateSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub databases: BTreeMap<Name, database::DatabaseSpec>,
+    pub databases: BTreeMap<Name, DatabaseSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub backups: BTreeMap<Name, backup::BackupSpec>,
+    pub backups: BTreeMap<Name, BackupSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub files: BTreeMap<Name, files::FilesSpec>,
+    pub files: BTreeMap<Name, FilesSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub firewall: Option<firewall::Firewall>,
+    pub firewall: Option<Firewall>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub integrity: integrity::IntegrityPolicy,
+    pub integrity: IntegrityPolicy,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub configuration: BTreeMap<Name, configuration::ConfigurationSpec>,
+    pub configuration: BTreeMap<Name, ConfigurationSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rebuild: Option<Box<rebuild::RebuildPolicy>>,
+    pub rebuild: Option<Box<RebuildPolicy>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub status: Option<Box<public::StatusPageSpec>>,
+    pub status: Option<Box<StatusPageSpec>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub abuse: Option<Box<public::AbuseSpec>>,
+    pub abuse: Option<Box<AbuseSpec>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -207,7 +213,7 @@ impl Site {
         let known = self.services.keys().take(SERVICES_MAX).map(Name::as_str).collect::<Vec<_>>().join(", ");
         for (name, endpoint) in &self.endpoints {
             endpoint.check(&mut |key, text| report_error(format!("endpoint.{name}.{key}"), text));
-            for service in endpoint.services.iter().filter(|s| !self.services.contains_key(*s)) {
+            for service in endpoint.services.iter().filter(|service| !self.services.contains_key(*service)) {
                 report_error(
                     format!("endpoint.{name}.services"),
                     format!("nobody defines the service {service:?}; defined are: {known}"),
@@ -220,20 +226,20 @@ impl Site {
             report_error("charter.tiebreaker".into(), text);
         }
         self.check_fence_tokens(&mut report_error);
-        certificate::check(&self.certificates, &mut report_error);
-        database::check(&self.databases, &self.endpoints, &mut report_error);
-        files::check(&self.files, (&self.databases, &self.endpoints), &mut report_error);
-        backup::check(&self.backups, (&self.databases, &self.files), &mut report_error);
+        features::certificates::spec::check(&self.certificates, &mut report_error);
+        features::database::spec::check(&self.databases, &self.endpoints, &mut report_error);
+        features::files::spec::check(self, &mut report_error);
+        features::backup::spec::check(self, &mut report_error);
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
         self.integrity.check(&mut report_error);
         self.watch.check(&mut report_error);
-        configuration::check(self, &mut report_error);
+        features::configuration::spec::check(self, &mut report_error);
         self.rebuild.iter().for_each(|policy| policy.check(self, &mut report_error));
         self.status.iter().for_each(|spec| spec.check(self, &mut report_error));
         self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
-        errors.extend(recipients::check(&self.notify));
+        errors.extend(features::notify::spec::check(&self.notify));
         errors
     }
 
@@ -469,6 +475,10 @@ fn check_token_file(of: &str, path: &str, report_error: &mut impl FnMut(&str, St
 fn is_part(text: &str) -> bool {
     text.is_empty() || is_host(text)
 }
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use crate::earlier_paths::in_site::*;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,6 @@
 //! `[watch]`: how the servers check each other from outside.
 
-use super::Site;
-use super::firewall::Ports;
+use super::{Ports, Site};
 use crate::codec::versions::is_default;
 use crate::limits::FIREWALL_RULES_MAX;
 use alloc::{format, string::String, vec::Vec};

@@ -75,7 +75,7 @@ impl State {
     }
 
     /// Appends a line to the open incident about `kind`, or opens one with the ID `index`.
-    pub(super) fn note(
+    pub(crate) fn note(
         &mut self,
         index: u64,
         kind: &IncidentKind,
@@ -86,7 +86,7 @@ impl State {
     }
 
     /// Closes the open incident about `kind`, if any, with this line.
-    pub(super) fn close(&mut self, kind: &IncidentKind, unix_ms: u64, incident_text: IncidentText) {
+    pub(crate) fn close(&mut self, kind: &IncidentKind, unix_ms: u64, incident_text: IncidentText) {
         self.incidents.close(kind, Line::new(self.version, unix_ms, incident_text));
     }
 

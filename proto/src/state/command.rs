@@ -9,12 +9,12 @@ use crate::codec::{
     versions::{MeshVersion, is_default},
 };
 use crate::config::Change;
+use crate::features::notify::Delivery;
 use crate::id::{Name, NodeId, PublicKey};
 use crate::incident::IncidentKind;
 use crate::incident_text::{Cause, IncidentText};
 use crate::isolation::Certificate;
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
-use crate::notify::Delivery;
 use crate::order::Order;
 use crate::outside::HostKey;
 use crate::plan::Successor;

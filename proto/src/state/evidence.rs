@@ -14,7 +14,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 #[must_use]
 pub fn verified(state: &State, signed: &[Signed<Report>]) -> BTreeMap<NodeId, Report> {
     let mut reports: BTreeMap<NodeId, Report> = BTreeMap::new();
-    for report in signed.iter().filter_map(|s| verify(state, s)) {
+    for report in signed.iter().filter_map(|signed| verify(state, signed)) {
         let newer =
             |known: &Report| (report.incarnation, report.sequence) > (known.incarnation, known.sequence);
         if reports.get(&report.from).is_none_or(newer) {
@@ -43,11 +43,12 @@ pub fn promised_to<'a>(
     let later = |epoch: Epoch| epoch.plan == parent && epoch.rank > 0;
     reports
         .into_iter()
-        .filter(|r| {
-            r.leases.iter().any(|l| {
-                l.endpoint == *endpoint && l.promised.is_some_and(|(to, epoch)| to == node && later(epoch))
+        .filter(|report| {
+            report.leases.iter().any(|lease| {
+                lease.endpoint == *endpoint
+                    && lease.promised.is_some_and(|(to, epoch)| to == node && later(epoch))
             })
         })
-        .map(|r| r.from)
+        .map(|report| report.from)
         .collect()
 }

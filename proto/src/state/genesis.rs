@@ -67,7 +67,7 @@ impl Genesis {
     /// The initial voters.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
-        self.members.iter().filter(|m| m.role.votes()).map(|m| m.id).collect()
+        self.members.iter().filter(|member| member.role.votes()).map(|member| member.id).collect()
     }
 
     /// Returns all validation problems.
@@ -82,13 +82,13 @@ impl Genesis {
         if self.members.len() > NODES_MAX || self.operators.len() > OPERATORS_MAX {
             errors.push(format!("at most {NODES_MAX} nodes and {OPERATORS_MAX} operators are allowed"));
         }
-        if self.members.iter().any(|m| m.addresses.len() > ADDRESSES_MAX) {
+        if self.members.iter().any(|member| member.addresses.len() > ADDRESSES_MAX) {
             errors.push(format!("a node can have at most {ADDRESSES_MAX} addresses"));
         }
         let distinct = |count: usize| count == self.members.len();
-        if !distinct(self.members.iter().map(|m| m.id).collect::<BTreeSet<_>>().len())
-            || !distinct(self.members.iter().map(|m| &m.name).collect::<BTreeSet<_>>().len())
-            || !distinct(self.members.iter().map(|m| m.key).collect::<BTreeSet<_>>().len())
+        if !distinct(self.members.iter().map(|member| member.id).collect::<BTreeSet<_>>().len())
+            || !distinct(self.members.iter().map(|member| &member.name).collect::<BTreeSet<_>>().len())
+            || !distinct(self.members.iter().map(|member| member.key).collect::<BTreeSet<_>>().len())
         {
             errors.push("two nodes share an id, a name or a key".into());
         }

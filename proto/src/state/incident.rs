@@ -3,11 +3,14 @@
 //! **Invariant.** Bounded: at most [`INCIDENTS_MAX`] are kept, each with at most [`INCIDENT_LINES_MAX`]
 //! lines. The oldest *closed* incident of the most frequent matter is evicted first.
 
+pub use super::incident_kinds::IncidentKind;
+pub use super::incident_table::{Ends, Lines, Traits, Urgency};
+
+use super::State;
 use crate::codec::{
     self,
     versions::{MeshVersion, is_default},
 };
-use crate::id::{Name, NodeId, PublicKey};
 use crate::incident_text::IncidentText;
 use crate::limits::{INCIDENT_LINES_MAX, INCIDENT_TEXT_BYTES_MAX, INCIDENTS_MAX};
 use crate::sentences::stored;
@@ -16,129 +19,43 @@ use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// The subject of an incident. Each has at most one open incident, to which further events are added as
-/// lines.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum IncidentKind {
-    /// An endpoint changed its holder.
-    Move(Name),
-    /// An endpoint has no holder.
-    Vacant(Name),
-    /// Most other nodes cannot reach a node.
-    NodeLost(NodeId),
-    /// A service fails on a node.
-    ServiceDown(NodeId, Name),
-    /// A node reports that it is unhealthy.
-    NodeUnwell(NodeId),
-    /// The set of voters changed.
-    Voters,
-    /// Operator commands signed with this key were refused.
-    OrderRefused(PublicKey),
-    /// Members, operators or their roles changed.
-    Roster,
-    /// A node sends a SYN flood.
-    OutboundFlood(NodeId),
-    /// A node receives a SYN flood.
-    InboundFlood(NodeId),
-    /// A sensor of a node stopped working or was tampered with.
-    SensorBlind(NodeId),
-    Isolated(NodeId),
-    /// The SSH host key of a node changed.
-    HostKey(NodeId),
-    /// A node may neither lead nor serve for a while.
-    Demoted(NodeId),
-    /// A stalled leader did not commit required entries.
-    Neglect(NodeId),
-    /// A test notification.
-    Trial,
-    /// A node is no longer reachable by SSH.
-    LockedOut(NodeId),
-    /// Most voters were lost, and the mesh was recovered without them.
-    Recovery,
-    /// An endpoint was moved away and back to test failover.
-    Drill(Name),
-    /// The state of a node differs from the majority's.
-    Diverged(NodeId),
-    /// Two machines have the key of a node.
-    Copied(NodeId),
-    /// A DNS service or a provider fails to route visitors to an endpoint's holder, or would fail for a
-    /// successor.
-    RoutingFailed(Name),
-    /// A node cannot get, renew, load or revoke a TLS certificate.
-    Certificate(NodeId, Name),
-    /// The forwarder of a node does not run, or cannot reach another one.
-    ForwardingFailed(NodeId),
-    /// A database has a new primary, no synchronous copy, or a problem on one of its servers.
-    Database(Name),
-    /// A database has no working primary, and no copy can take over.
-    DatabaseDown(Name),
-    /// A backup fails, is late, has shrunk, or cannot be restored.
-    Backup(Name),
-    /// A directory is not copied, or has two versions of a file.
-    Files(Name),
-    /// A node cannot apply its firewall rules, or had to restore them.
-    Firewall(NodeId),
-    /// System files of a node differ from its baseline.
-    Integrity(NodeId),
-    /// The same for SSH keys and the programs that check logins.
-    Access(NodeId),
-    /// The other nodes cannot log in to a node over SSH.
-    LoginFails(NodeId),
-    /// A node has open ports that the site does not name.
-    OpenPorts(NodeId),
-    /// A node is being replaced by a new machine.
-    Rebuild(NodeId),
-    /// Its provider has locked a node's machine.
-    Locked(NodeId),
-    /// Configuration files failed on a node.
-    Configuration(Name),
-    /// The visitors of an endpoint see the error page.
-    ErrorPage(Name),
+impl IncidentKind {
+    /// Whether recipients are notified.
+    #[must_use]
+    pub const fn is_notified(&self) -> bool {
+        !matches!(self.traits().urgency, Urgency::Silent)
+    }
+
+    /// Whether the site is down, or visitors may not reach it.
+    #[must_use]
+    pub const fn is_outage(&self) -> bool {
+        matches!(self.traits().urgency, Urgency::Outage)
+    }
+
+    /// Whether the notification should wake the operator.
+    #[must_use]
+    pub const fn is_urgent(&self) -> bool {
+        !matches!(self.traits().urgency, Urgency::Silent | Urgency::Normal)
+    }
 }
 
+/// The title, with IDs for nodes.
 impl fmt::Display for IncidentKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Move(endpoint) => write!(f, "endpoint {endpoint} moved"),
-            Self::Vacant(endpoint) => write!(f, "endpoint {endpoint} is not served"),
-            Self::NodeLost(node) => write!(f, "node {node} lost"),
-            Self::ServiceDown(node, service) => write!(f, "service {service} fails on node {node}"),
-            Self::NodeUnwell(node) => write!(f, "node {node} is unhealthy"),
-            Self::Voters => f.write_str("voters changed"),
-            Self::Roster => f.write_str("servers or operators changed"),
-            Self::OutboundFlood(node) => write!(f, "node {node} sends a SYN flood"),
-            Self::InboundFlood(node) => write!(f, "node {node} receives a SYN flood"),
-            Self::SensorBlind(node) => write!(f, "a flood sensor failed on node {node}"),
-            Self::Isolated(node) => write!(f, "node {node} was isolated"),
-            Self::HostKey(node) => write!(f, "the SSH host key of node {node} changed"),
-            Self::Demoted(node) => write!(f, "node {node} is demoted"),
-            Self::Neglect(node) => write!(f, "leader {node} did not commit required changes"),
-            Self::Trial => f.write_str("a test notification"),
-            Self::LockedOut(node) => write!(f, "node {node} cannot be reached by SSH"),
-            Self::Drill(endpoint) => write!(f, "drill of endpoint {endpoint}"),
-            Self::Diverged(node) => write!(f, "the state of node {node} differs from the majority's"),
-            Self::Copied(node) => write!(f, "two servers have the key of {node}"),
-            Self::RoutingFailed(endpoint) => write!(f, "the routing of endpoint {endpoint} needs attention"),
-            Self::Certificate(node, name) => write!(f, "certificate {name} needs attention on node {node}"),
-            Self::ForwardingFailed(node) => write!(f, "node {node} cannot forward visitors"),
-            Self::Database(name) => {
-                write!(f, "database {name} is not protected against the loss of a server")
-            }
-            Self::DatabaseDown(name) => write!(f, "database {name} is down"),
-            Self::Backup(name) => write!(f, "backup {name} needs attention"),
-            Self::Files(name) => write!(f, "directory {name} needs attention"),
-            Self::Firewall(node) => write!(f, "the firewall of node {node} needs attention"),
-            Self::Integrity(node) => write!(f, "system files changed on node {node}"),
-            Self::Access(node) => write!(f, "SSH access to node {node} changed"),
-            Self::LoginFails(node) => write!(f, "SSH logins to node {node} fail"),
-            Self::OpenPorts(node) => write!(f, "node {node} has unexpected open ports"),
-            Self::Rebuild(node) => write!(f, "rebuild of node {node}"),
-            Self::Locked(node) => write!(f, "node {node} is locked by its provider"),
-            Self::Configuration(name) => write!(f, "the configuration files {name} need attention"),
-            Self::ErrorPage(endpoint) => write!(f, "visitors of {endpoint} see the error page"),
-            Self::Recovery => f.write_str("the mesh was recovered"),
-            Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
+        f.write_str(&self.title(&|node| format!("{node}")))
+    }
+}
+
+impl State {
+    /// The title of an incident, with the names of nodes and operators.
+    #[must_use]
+    pub fn title_of(&self, kind: &IncidentKind) -> String {
+        if let IncidentKind::OrderRefused(key) = kind
+            && let Some(operator) = self.operators.get(key)
+        {
+            return format!("command of operator {} refused", operator.name);
         }
+        kind.title(&|node| self.name_of(node))
     }
 }
 
@@ -225,11 +142,12 @@ impl Incidents {
     /// The open incident about `kind`.
     #[must_use]
     pub fn open(&self, kind: &IncidentKind) -> Option<&Incident> {
-        self.iter().rev().find(|i| i.closed_unix_ms.is_none() && i.matter == *kind)
+        self.iter().rev().find(|incident| incident.closed_unix_ms.is_none() && incident.matter == *kind)
     }
 
     fn open_mut(&mut self, kind: &IncidentKind) -> Option<&mut Incident> {
-        let open = |i: &&mut Arc<Incident>| i.closed_unix_ms.is_none() && i.matter == *kind;
+        let open =
+            |incident: &&mut Arc<Incident>| incident.closed_unix_ms.is_none() && incident.matter == *kind;
         self.0.values_mut().rev().find(open).map(Arc::make_mut)
     }
 
@@ -293,7 +211,7 @@ impl Incidents {
     /// incidents.
     fn most_repeated(&self) -> Option<u64> {
         let mut closed: BTreeMap<&IncidentKind, (usize, u64)> = BTreeMap::new();
-        for incident in self.0.values().filter(|i| i.closed_unix_ms.is_some()) {
+        for incident in self.0.values().filter(|incident| incident.closed_unix_ms.is_some()) {
             closed.entry(&incident.matter).or_insert((0, incident.id)).0 += 1;
         }
         closed.into_values().min_by_key(|(count, oldest)| (usize::MAX - count, *oldest)).map(|(_, id)| id)
@@ -313,6 +231,7 @@ impl Incident {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::NodeId;
 
     #[test]
     fn a_second_event_of_the_same_matter_adds_a_line() {

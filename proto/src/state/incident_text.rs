@@ -3,7 +3,7 @@
 //! Text from outside stays text, such as an operator's reason or the output of a command.
 
 use crate::detect::Detector;
-use crate::host::baseline::ChangeKind;
+use crate::features::integrity::baseline::ChangeKind;
 use crate::id::{Name, NodeId};
 use crate::isolation::EvidenceKind;
 use crate::outside::HostKey;

@@ -36,9 +36,11 @@ impl State {
     pub(super) fn invite(
         &mut self,
         index: u64,
-        (key, invitation): (PublicKey, Invitation),
+        key: PublicKey,
+        invitation: Invitation,
         by: &Operator,
-        (serial, unix_ms): (u64, u64),
+        serial: u64,
+        unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let Invitation { name, role, until_unix_ms, .. } = &invitation;
         if self.members.values().any(|member| member.name == *name) {
@@ -67,13 +69,13 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn may_be_ticket(&self, key: &PublicKey) -> bool {
+    pub(crate) fn may_be_ticket(&self, key: &PublicKey) -> bool {
         let is_nodes =
             self.members.values().any(|member| member.key == *key) || self.former_keys.contains(key);
         !is_nodes && !self.operators.contains_key(key) && sign::is_key(key)
     }
 
-    pub(super) fn add_ticket(
+    pub(crate) fn add_ticket(
         &mut self,
         index: u64,
         key: PublicKey,
@@ -143,7 +145,7 @@ impl State {
         unused.iter().for_each(|key| self.withdraw(key));
     }
 
-    pub(super) fn withdraw(&mut self, key: &PublicKey) {
+    pub(crate) fn withdraw(&mut self, key: &PublicKey) {
         self.invitations.remove(key);
         self.operators.remove(key);
     }

@@ -62,12 +62,16 @@ impl State {
     /// The nodes that may accuse and those that may be accused, by the roles that the operators assigned.
     #[must_use]
     pub fn electorate(&self) -> Electorate {
-        let judges = |m: &Member| {
-            if Rule::Electorate.holds() { m.role.votes() } else { self.config.voters.contains(&m.id) }
+        let judges = |member: &Member| {
+            if Rule::Electorate.holds() {
+                member.role.votes()
+            } else {
+                self.config.voters.contains(&member.id)
+            }
         };
         let key = |voters: bool| {
-            let members = self.members.values().filter(move |m| judges(m) == voters);
-            members.map(|m| (m.id, m.key)).collect()
+            let members = self.members.values().filter(move |member| judges(member) == voters);
+            members.map(|member| (member.id, member.key)).collect()
         };
         Electorate {
             index: self.roster_index,

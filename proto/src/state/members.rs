@@ -5,13 +5,14 @@
 
 use super::State;
 use crate::command::Outcome;
-use crate::id::NodeId;
+use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::limits::{ADDRESSES_MAX, FORMER_KEYS_MAX, NODE_ID_JUMP_MAX, NODES_MAX, VOTERS_MAX};
 use crate::reason::{Reason, Refusal};
 use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign;
+use alloc::collections::BTreeSet;
 
 impl State {
     pub(super) fn admit(
@@ -91,7 +92,7 @@ impl State {
 
     /// Removes a node from the roster and bans its key. It stays in the current plans, because an epoch is a
     /// position in a plan and must never refer to another node.
-    pub(super) fn forget(&mut self, node: NodeId) -> Option<Member> {
+    pub(crate) fn forget(&mut self, node: NodeId) -> Option<Member> {
         let member = self.members.remove(&node)?;
         self.isolations.remove(&node);
         self.host_keys.remove(&node);
@@ -104,7 +105,7 @@ impl State {
 
     fn check_newcomer(&self, member: &Member) -> Result<(), Reason> {
         let (node, highest) = (member.name.clone(), self.node_id_max);
-        if self.members.values().any(|m| m.key == member.key || m.name == member.name) {
+        if self.members.values().any(|other| other.key == member.key || other.name == member.name) {
             return Err(Reason::NodeTaken { node });
         }
         if self.former_keys.contains(&member.key) {
@@ -133,10 +134,20 @@ impl State {
 
     /// Refuses a voting role if the voters are full, because the node would wait for its vote forever.
     pub(super) fn check_votes(&self, node: Option<NodeId>, role: Role) -> Result<(), Reason> {
-        let others = self.members.values().filter(|m| Some(m.id) != node && m.role.votes()).count();
+        let others =
+            self.members.values().filter(|member| Some(member.id) != node && member.role.votes()).count();
         if role.votes() && others >= VOTERS_MAX {
             return Err(Reason::TooManyVoters);
         }
         Ok(())
+    }
+}
+
+impl State {
+    /// The members with these names that are neither isolated nor on probation.
+    pub(crate) fn trusted_among(&self, names: &[Name]) -> BTreeSet<NodeId> {
+        let members = names.iter().filter_map(|name| self.member_named(name.as_str()));
+        let trusted = members.filter(|member| !matches!(member.standing, Standing::Probation { .. }));
+        trusted.map(|member| member.id).filter(|node| !self.is_isolated(*node)).collect()
     }
 }

@@ -178,7 +178,7 @@ impl RollbackCheck {
         voters
             .iter()
             .copied()
-            .filter(move |v| *v != me && (self.keeps_asking() || !self.answered.contains_key(v)))
+            .filter(move |voter| *voter != me && (self.keeps_asking() || !self.answered.contains_key(voter)))
     }
 
     /// Whether voters that have answered are asked again.

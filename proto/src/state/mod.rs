@@ -3,69 +3,60 @@
 //! **Invariant.** A pure function of genesis and the log: integers, ordered maps, no clock. Each applied
 //! entry folds into [`State::digest`], so that two nodes can tell by 32 bytes whether they agree.
 
-mod absence;
-mod access;
 mod addresses;
 mod apply;
-mod backups;
 pub mod command;
-mod databases;
-mod deliveries;
 mod drills;
 pub mod evidence;
-mod fences;
-mod files;
 pub mod genesis;
 mod host_keys;
-mod hosts;
 pub mod incident;
+mod incident_kinds;
+mod incident_table;
 pub mod incident_text;
 mod invitations;
 mod isolations;
 mod members;
 pub mod memory;
 mod needed_files;
-pub mod notify;
 mod operators;
 pub mod order;
 mod orders;
-mod planned;
 mod plans;
 mod probation;
 pub mod readiness;
 pub mod reason;
-mod rebuilds;
 mod recover;
 pub mod recovery;
-mod rollouts;
 pub mod roster;
 pub mod seed;
 pub mod ticket;
-pub mod upkeep;
 mod version;
 mod voters;
 
 pub use invitations::Invitation;
 pub use isolations::{Authority, Isolation};
 
-use crate::backup::BackupRequest;
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
-use crate::database::Record;
-use crate::fence::Fencing;
-use crate::files::brake::FilesRequest;
+use crate::features::absence::Absence;
+use crate::features::backup::BackupRequest;
+use crate::features::configuration::Rollout;
+use crate::features::database::Record;
+use crate::features::fence::Fencing;
+use crate::features::files::brake::FilesRequest;
+use crate::features::firewall::FirewallTrial;
+use crate::features::integrity::comparison::Baselines;
+use crate::features::notify::Marks;
+use crate::features::rebuild::Rebuild;
 use crate::genesis::Genesis;
-use crate::host::FirewallTrial;
-use crate::host::comparison::Baselines;
 use crate::id::{ClusterId, Name, NodeId, PublicKey};
 use crate::incident::Incidents;
-use crate::notify::Marks;
 use crate::outside::HostKey;
 use crate::plan::Plan;
 use crate::recovery::Recovered;
 use crate::roster::{Member, Operator, Standing};
 use crate::site::{EndpointSpec, Site};
-use crate::upkeep::{Absence, Rebuild, Rollout};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::String,
@@ -170,12 +161,12 @@ impl State {
             cluster,
             applied: 0,
             digest: cluster.0,
-            members: genesis.members.iter().map(|m| (m.id, m.clone())).collect(),
+            members: genesis.members.iter().map(|member| (member.id, member.clone())).collect(),
             roster_index: 0,
             isolations: BTreeMap::new(),
             fences: BTreeMap::new(),
             fences_spent: 0,
-            node_id_max: genesis.members.iter().map(|m| m.id).max().unwrap_or_default(),
+            node_id_max: genesis.members.iter().map(|member| member.id).max().unwrap_or_default(),
             former_keys: Vec::new(),
             operators: genesis.operators.clone(),
             invitations: BTreeMap::new(),
@@ -211,20 +202,23 @@ impl State {
     pub fn candidates(&self) -> BTreeSet<NodeId> {
         self.members
             .values()
-            .filter(|m| m.role.serves() && m.standing == Standing::Active && !self.is_isolated(m.id))
-            .map(|m| m.id)
+            .filter(|member| {
+                member.role.serves() && member.standing == Standing::Active && !self.is_isolated(member.id)
+            })
+            .map(|member| member.id)
             .collect()
     }
 
     /// A node's name, or its ID if it is not in the roster.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
-        self.member_or_replaced(node).map_or_else(|| alloc::format!("{node}"), |m| m.name.as_str().into())
+        self.member_or_replaced(node)
+            .map_or_else(|| alloc::format!("{node}"), |member| member.name.as_str().into())
     }
 
     #[must_use]
     pub fn member_named(&self, name: &str) -> Option<&Member> {
-        self.members.values().find(|m| m.name.as_str() == name)
+        self.members.values().find(|member| member.name.as_str() == name)
     }
 
     /// An endpoint's specification and its plan.
@@ -233,3 +227,7 @@ impl State {
         Some((self.site.endpoints.get(name)?, self.plans.get(name)))
     }
 }
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use crate::earlier_paths::{notify, upkeep};

@@ -1,9 +1,10 @@
 //! The files that a site names, and that the operator has to put on the servers: tokens and passwords.
 
+use crate::features::notify::spec::Channel;
 use crate::id::Name;
-use crate::recipients::{Channel, Secret};
 use crate::roster::Role;
 use crate::site::Site;
+use crate::site::values::Secret;
 use alloc::collections::BTreeSet;
 
 impl Site {

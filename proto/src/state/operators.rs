@@ -5,7 +5,7 @@
 
 use super::State;
 use crate::command::Outcome;
-use crate::id::{Name, PublicKey};
+use crate::id::PublicKey;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::limits::OPERATORS_MAX;
@@ -17,9 +17,10 @@ impl State {
     pub(super) fn set_operator(
         &mut self,
         index: u64,
-        (key, name, role): (PublicKey, Name, OperatorRole),
+        key: PublicKey,
+        Operator { name, role, serial }: Operator,
         by: &Operator,
-        (serial, unix_ms): (u64, u64),
+        unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let known = self.operators.get(&key);
         if self.operators.iter().any(|(other, operator)| *other != key && operator.name == name) {

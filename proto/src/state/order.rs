@@ -3,10 +3,10 @@
 //! **Invariant.** An order cannot be replayed: its serial number must exceed all earlier ones of the same
 //! key, and the signature covers mesh, serial number, base version and action together.
 
-use crate::files::brake::FilesOrder;
-use crate::host::FirewallTrial;
-use crate::host::baseline::{Digest, Update};
-use crate::id::{Name, NodeId, PublicKey};
+use crate::features::files::brake::FilesOrder;
+use crate::features::firewall::FirewallTrial;
+use crate::features::integrity::baseline::Update;
+use crate::id::{Digest, Name, NodeId, PublicKey};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
 use crate::outside::HostKey;
 use crate::roster::{Member, OperatorRole, Role};

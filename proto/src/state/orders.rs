@@ -1,9 +1,10 @@
 //! Verifies and applies operator commands.
 
 use super::{Invitation, SiteVersion, State};
-use crate::backup::BackupRequest;
 use crate::command::Outcome;
-use crate::files::brake::FilesRequest;
+use crate::features::backup::BackupRequest;
+use crate::features::configuration::Rollout;
+use crate::features::files::brake::FilesRequest;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
@@ -16,7 +17,6 @@ use crate::sentences::{Listed, has_codes};
 use crate::sign::Signed;
 use crate::site::{SettingError, Site};
 use crate::text::bounded_text;
-use crate::upkeep::Rollout;
 use alloc::{
     format,
     string::{String, ToString},
@@ -62,9 +62,9 @@ impl State {
         let unix_ms = order.serial / 1_000;
         let outcome = match order.act {
             Act::Apply { base, site, text } => {
-                self.replace_site((index, base), *site, text, &operator, unix_ms)?
+                self.replace_site(index, base, *site, text, &operator, unix_ms)?
             }
-            Act::Rollback { base, to } => self.roll_back((index, base), to, &operator, unix_ms)?,
+            Act::Rollback { base, to } => self.roll_back(index, base, to, &operator, unix_ms)?,
             Act::Move { endpoint, to } => self.move_to(index, &endpoint, to, &operator, unix_ms)?,
             Act::Drain { node, drained } => self.set_standing(index, node, drained, &operator, unix_ms)?,
             Act::Admit(member) => match self.replaced_by_ticket(&key) {
@@ -77,12 +77,16 @@ impl State {
             Act::Remove(node) => self.remove(index, node, &operator, unix_ms)?,
             Act::AcceptHostKey { node, key } => self.accept_host_key(index, node, key, &operator, unix_ms)?,
             Act::TryNotices => self.test_notifications(index, &operator, unix_ms)?,
-            Act::SetOperator { key, name, role } => {
-                self.set_operator(index, (key, name, role), &operator, (order.serial, unix_ms))?
-            }
+            Act::SetOperator { key, name, role } => self.set_operator(
+                index,
+                key,
+                Operator { name, role, serial: order.serial },
+                &operator,
+                unix_ms,
+            )?,
             Act::Invite { ticket, name, role, until_unix_ms } => {
                 let invitation = Invitation { name, role, until_unix_ms, used: false };
-                self.invite(index, (ticket, invitation), &operator, (order.serial, unix_ms))?
+                self.invite(index, ticket, invitation, &operator, order.serial, unix_ms)?
             }
             Act::DismissOperator(key) => self.dismiss_operator(index, &key, &operator, unix_ms)?,
             Act::Isolate { node, reason } => {
@@ -96,13 +100,13 @@ impl State {
             Act::Files { name, order } => self.request_files(name, FilesRequest { index, unix_ms, order })?,
             Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
             Act::AcceptFiles { node, updates } => {
-                self.accept_files(index, (node, updates), &operator, unix_ms)?
+                self.accept_files(index, node, updates, &operator, unix_ms)?
             }
             Act::ExpectFiles(digests) => self.expect_files(index, digests),
             Act::AnnounceChanges { node, until_unix_ms } => self.announce_changes(node, until_unix_ms)?,
             Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
             Act::ForcePrimary { database, node } => {
-                self.force_primary(index, (&database, node), &operator, unix_ms)?
+                self.force_primary(index, &database, node, &operator, unix_ms)?
             }
         };
         self.baselines.of.retain(|node, _| self.members.contains_key(node));
@@ -133,7 +137,8 @@ impl State {
 
     fn replace_site(
         &mut self,
-        (index, base): (u64, u64),
+        index: u64,
+        base: u64,
         site: Site,
         text: String,
         by: &Operator,
@@ -147,7 +152,8 @@ impl State {
         if !errors.is_empty() {
             return Err(self.refuse_site(errors));
         }
-        self.prepare_hosts_for(index, &site)?;
+        self.confirm_firewall(&site)?;
+        self.adapt_baselines(index, &site);
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.files.retain(|name, _| site.files.contains_key(name));
@@ -194,15 +200,16 @@ impl State {
 
     fn roll_back(
         &mut self,
-        (index, base): (u64, u64),
+        index: u64,
+        base: u64,
         to: u64,
         by: &Operator,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
-        let earlier = self.site_history.iter().find(|v| v.version == to);
+        let earlier = self.site_history.iter().find(|stored| stored.version == to);
         let earlier = earlier.ok_or(Reason::NoSuchVersion { version: to })?;
         let (site, text) = (earlier.site.clone(), earlier.text.clone());
-        self.replace_site((index, base), site, text, by, unix_ms)
+        self.replace_site(index, base, site, text, by, unix_ms)
     }
 
     fn move_to(

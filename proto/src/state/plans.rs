@@ -31,7 +31,7 @@ impl State {
             .get(endpoint)
             .ok_or_else(|| Reason::NoSuchEndpoint { endpoint: endpoint.clone() })?;
         let lease_ms = spec.lease_ms;
-        let newest = self.plans.get(endpoint).map_or(0, |p| p.index);
+        let newest = self.plans.get(endpoint).map_or(0, |plan| plan.index);
         if parent != newest {
             return Err(Refusal::Stale { base: parent, newest });
         }
@@ -39,7 +39,7 @@ impl State {
         let first = seats.first().map(|successor| self.name_of(successor.node)).unwrap_or_default();
         let keeps_holder = |parent: &&Plan| {
             *reason == PlanReason::Refresh
-                && parent.successor(0).map(|it| it.node) == seats.first().map(|it| it.node)
+                && parent.successor(0).map(|seat| seat.node) == seats.first().map(|seat| seat.node)
         };
         let renewed = self.plans.get(endpoint).filter(keeps_holder).filter(|_| self.version >= RENEWS_SINCE);
         let renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
@@ -56,13 +56,13 @@ impl State {
     }
 
     fn check_successors(&self, seats: &[Successor]) -> Result<(), Reason> {
-        let nodes: BTreeSet<_> = seats.iter().map(|s| s.node).collect();
+        let nodes: BTreeSet<_> = seats.iter().map(|seat| seat.node).collect();
         // Require all candidates. Otherwise a hostile leader that holds an endpoint could drop its
         // successors.
         if seats.is_empty() || nodes.len() != seats.len() || nodes != self.candidates() {
             return Err(Reason::PlanSeats);
         }
-        if seats.iter().any(|s| u64::from(s.slack_ms) > GATE_SLACK_MAX.as_ms()) {
+        if seats.iter().any(|seat| u64::from(seat.slack_ms) > GATE_SLACK_MAX.as_ms()) {
             return Err(Reason::PlanSlack);
         }
         Ok(())
@@ -75,21 +75,21 @@ impl State {
         seats: &[Successor],
         reason: &PlanReason,
     ) -> Result<Option<IncidentText>, Reason> {
-        let first = seats.first().map(|s| s.node).unwrap_or_default();
+        let first = seats.first().map(|seat| seat.node).unwrap_or_default();
         let Some(parent) = self.plans.get(endpoint) else {
             return match reason {
                 PlanReason::First => Ok(None),
                 PlanReason::Refresh | PlanReason::Witnessed { .. } => Err(Reason::PlanMissing),
             };
         };
-        let holder = parent.seats.first().map(|s| s.node).unwrap_or_default();
+        let holder = parent.seats.first().map(|seat| seat.node).unwrap_or_default();
         match reason {
             PlanReason::First => Err(Reason::PlanThere),
             PlanReason::Refresh if first == holder || !self.candidates().contains(&holder) => Ok(None),
             PlanReason::Refresh => Err(Reason::RefreshMoves),
             PlanReason::Witnessed { reports, because, cause } => {
                 let reports = evidence::verified(self, reports);
-                let voters = reports.values().filter(|r| self.config.voters.contains(&r.from));
+                let voters = reports.values().filter(|report| self.config.voters.contains(&report.from));
                 let witnesses = evidence::promised_to(voters, endpoint, parent.index, first);
                 let (signed, needed) = (witnesses.len(), self.config.takeover_quorum());
                 if signed < needed {

@@ -69,7 +69,8 @@ impl State {
         reports: impl IntoIterator<Item = &'a Report>,
         node: NodeId,
     ) -> usize {
-        let Some(Standing::Probation { until_unix_ms, .. }) = self.members.get(&node).map(|m| m.standing)
+        let Some(Standing::Probation { until_unix_ms, .. }) =
+            self.members.get(&node).map(|member| member.standing)
         else {
             return 0;
         };

@@ -107,3 +107,10 @@ impl OperatorRole {
         }
     }
 }
+
+/// How to reach and recognise a forwarder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contact {
+    pub key: PublicKey,
+    pub at: SocketAddr,
+}

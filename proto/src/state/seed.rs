@@ -78,7 +78,10 @@ impl Seed {
     /// The ID of the member with this name and key.
     #[must_use]
     pub fn id_of(&self, name: &Name, key: &PublicKey) -> Option<NodeId> {
-        self.members.values().find(|m| m.name == *name && m.key == *key).map(|m| m.id)
+        self.members
+            .values()
+            .find(|member| member.name == *name && member.key == *key)
+            .map(|member| member.id)
     }
 
     /// The state to use: `state` with the seed's roster, until `state` has caught up with the seed.

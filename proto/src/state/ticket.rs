@@ -42,7 +42,8 @@ impl Ticket {
     pub fn new(
         cluster: ClusterId,
         secret: &Zeroizing<[u8; 32]>,
-        (name, role): (Name, Role),
+        name: Name,
+        role: Role,
         contacts: impl Iterator<Item = Contact>,
     ) -> Self {
         let reachable = contacts.filter(|(.., addresses)| !addresses.is_empty()).take(NODES_MAX);

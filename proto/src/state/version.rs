@@ -30,7 +30,8 @@ impl State {
             // Accept any encoding version: the signer can read what it wrote.
             let Ok(word) = signed.verify(self.cluster) else { continue };
             let is_fresh = index.saturating_sub(word.applied) <= READY_ENTRIES_MAX;
-            let is_own = self.members.get(&word.node).is_some_and(|it| it.key == signed.claimed_signer());
+            let is_own =
+                self.members.get(&word.node).is_some_and(|member| member.key == signed.claimed_signer());
             if is_fresh && is_own {
                 versions.insert(word.node, word.version);
             }

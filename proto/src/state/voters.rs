@@ -58,8 +58,9 @@ impl State {
         match change {
             Change::Remove(node) if !self.wants_vote(node) => Ok(()),
             Change::Remove(node) => {
-                let silent =
-                    |r: &Reach| charter.demote_after_ms > 0 && r.heard_ms_ago >= charter.demote_after_ms;
+                let silent = |reach: &Reach| {
+                    charter.demote_after_ms > 0 && reach.heard_ms_ago >= charter.demote_after_ms
+                };
                 let is_full = charter.demote_after_ms > 0
                     && reports.get(&node).is_some_and(Report::stores_nothing)
                     && self.is_full_for(node, charter.demote_after_ms, &Vec::from_iter(reports.values()));
@@ -75,11 +76,11 @@ impl State {
                 Err(Reason::VoteUnwanted { node: self.name_of(node) })
             }
             Change::Add(node) => {
-                let present = |r: &Reach| u64::from(r.heard_ms_ago) < PATIENCE.as_ms();
+                let present = |reach: &Reach| u64::from(reach.heard_ms_ago) < PATIENCE.as_ms();
                 // A new node must have applied its own admission, however short the log is.
-                let caught_up = |r: &Report| {
-                    r.log.applied >= self.roster_index
-                        && r.log.applied.saturating_add(CAUGHT_UP_ENTRIES) >= self.applied
+                let caught_up = |report: &Report| {
+                    report.log.applied >= self.roster_index
+                        && report.log.applied.saturating_add(CAUGHT_UP_ENTRIES) >= self.applied
                 };
                 let said = reports.get(&node);
                 if said.is_some_and(Report::stores_nothing) {
@@ -110,7 +111,7 @@ impl State {
     /// Whether a node has a voting role and is not isolated.
     #[must_use]
     pub fn wants_vote(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|m| m.role.votes()) && !self.is_isolated(node)
+        self.members.get(&node).is_some_and(|member| member.role.votes()) && !self.is_isolated(node)
     }
 
     /// Whether the reporting voters would be a majority without `node`.
@@ -121,14 +122,17 @@ impl State {
     }
 
     /// Whether the reports of a majority of voters show this about `node`. Its own does not count.
-    pub(super) fn most_see<'a>(
+    pub(crate) fn most_see<'a>(
         &self,
         node: NodeId,
         reports: impl IntoIterator<Item = &'a Report>,
         sees: impl Fn(&Reach) -> bool,
     ) -> bool {
-        let others = reports.into_iter().filter(|r| r.from != node && self.config.voters.contains(&r.from));
-        let agreeing = others.filter(|r| r.reach.iter().any(|(to, reach)| *to == node && sees(reach)));
+        let others = reports
+            .into_iter()
+            .filter(|report| report.from != node && self.config.voters.contains(&report.from));
+        let agreeing =
+            others.filter(|other| other.reach.iter().any(|(to, reach)| *to == node && sees(reach)));
         agreeing.count() >= self.config.majority()
     }
 }

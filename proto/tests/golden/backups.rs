@@ -1,10 +1,10 @@
 //! Samples of backups: their settings, requests and reports.
 
-use stead_proto::backup::{BackupRequest, BackupSeen, BackupStep, Fetch, Ledger, Snapshot};
+use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
+use stead_proto::features::backup::{BackupRequest, BackupSeen, BackupStep, Fetch, Ledger, Snapshot};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
-use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, UNIX_MS, genesis, name};
@@ -67,7 +67,7 @@ pub(crate) fn add(samples: &mut Samples) {
         BackupSpec { point_in_time_ms: 70_001, ..spec.clone() },
         LIMIT,
     );
-    let at = stead_proto::database::Position { timeline: 3, lsn: 70_001 };
+    let at = stead_proto::features::database::Position { timeline: 3, lsn: 70_001 };
     samples.add_all("backup::Fetch", every!(Fetch: Dump; Base; Log(at);), LIMIT);
     samples.add("backup::Snapshot", snapshot(), LIMIT);
     samples.add("backup::Ledger", ledger.clone(), LIMIT);

@@ -1,11 +1,11 @@
 //! Samples of the site's TLS certificates.
 
 use stead_proto::dns::Dns;
+use stead_proto::features::certificates::seen::{CertificateClaim, CertificateSeen, Condition};
+use stead_proto::features::certificates::spec::CertificateSpec;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::report::Report;
-use stead_proto::report::certificates::{CertificateClaim, CertificateSeen, Condition};
-use stead_proto::site::Site;
-use stead_proto::site::certificate::{CertificateSpec, Reload};
+use stead_proto::site::{Reload, Site};
 
 use crate::parts::name;
 use crate::reports;

@@ -227,7 +227,7 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 139] {
         FirewallFails { node: text(), why: text() };
         FirewallRestored { node: text() };
         FirewallWorks;
-        FileChanged { name: text(), kind: stead_proto::host::baseline::ChangeKind::Changed };
+        FileChanged { name: text(), kind: stead_proto::features::integrity::baseline::ChangeKind::Changed };
         FilesAdvice { node: text() };
         FilesAccepted { by: name("www") };
         FilesAsBefore;

@@ -41,7 +41,7 @@ fn acts() -> [(&'static str, Act); 25] {
         ExpectFiles(vec![[7; 32]]);
         AnnounceChanges { node: NodeId(300), until_unix_ms: UNIX_MS };
         Away(Some(UNIX_MS));
-        Files { name: name("up"), order: stead_proto::files::brake::FilesOrder::Reject };
+        Files { name: name("up"), order: stead_proto::features::files::brake::FilesOrder::Reject };
     )
 }
 

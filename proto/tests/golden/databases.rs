@@ -1,16 +1,16 @@
 //! Samples of databases: their settings, records and reports, and the frames between agent and relay.
 
-use stead_proto::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
-use stead_proto::database::{
+use stead_proto::features::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
+use stead_proto::features::database::spec::{Alone, DatabaseSpec, Engine, Installation};
+use stead_proto::features::database::{
     Change, Confirmed, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage, Survey,
     Verifier,
 };
-use stead_proto::forward::Contact;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
+use stead_proto::roster::Contact;
 use stead_proto::site::Site;
-use stead_proto::site::database::{Alone, DatabaseSpec, Engine, Installation};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, genesis, key, name};

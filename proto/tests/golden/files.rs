@@ -1,13 +1,13 @@
 //! Samples of directories: their settings, entries and reports.
 
-use stead_proto::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
-use stead_proto::files::sqlite::Version;
-use stead_proto::files::{Content, Entry, FilePath, FilesSeen};
+use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::sqlite::Version;
+use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
-use stead_proto::site::files::{FilesKind, FilesSpec};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, UNIX_MS, genesis, name};

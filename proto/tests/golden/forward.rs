@@ -1,9 +1,10 @@
 //! Samples of forwarding: its settings, and the frames between agent and forwarder.
 
-use stead_proto::forward::{Activity, Admission, Contact, Forward, ForwarderSeen, Route, Serve, Table};
+use stead_proto::features::forwarding::{Activity, Admission, Forward, ForwarderSeen, Route, Serve, Table};
 use stead_proto::id::NodeId;
 use stead_proto::limits::REPORT_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
+use stead_proto::roster::Contact;
 use stead_proto::site::EndpointSpec;
 
 use crate::parts::key;

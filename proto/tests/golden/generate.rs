@@ -10,7 +10,7 @@ use proptest::sample::select;
 use stead_proto::codec;
 use stead_proto::command::{Command, PlanReason};
 use stead_proto::config::Change;
-use stead_proto::fence::Fenced;
+use stead_proto::features::fence::Fenced;
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, QueueSeen, TrafficSeen};
 use stead_proto::id::{Name, NodeId, PublicKey};
 use stead_proto::incident::IncidentKind;

@@ -1,16 +1,17 @@
 //! Samples of firewalls, baselines, inspections and access checks.
 
-use stead_proto::host::access::{AccessSeen, LoginResult};
-use stead_proto::host::baseline::{Baseline, ChangeKind, FileChange, IntegritySeen, Item};
-use stead_proto::host::comparison::Baselines;
-use stead_proto::host::{FirewallSeen, FirewallTrial, Inspection, Listener, Login};
+use stead_proto::features::access::{AccessSeen, LoginResult};
+use stead_proto::features::firewall::spec::{Firewall, FirewallRule};
+use stead_proto::features::firewall::{FirewallSeen, FirewallTrial};
+use stead_proto::features::integrity::baseline::{Baseline, ChangeKind, FileChange, IntegritySeen, Item};
+use stead_proto::features::integrity::comparison::Baselines;
+use stead_proto::features::integrity::spec::IntegrityPolicy;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
-use stead_proto::site::firewall::{Firewall, FirewallRule, Ports};
+use stead_proto::report::inspection::{Inspection, Listener, Login};
 use stead_proto::site::guard::Prefix;
-use stead_proto::site::integrity::IntegrityPolicy;
-use stead_proto::site::{Site, Watch};
+use stead_proto::site::{Ports, Site, Watch};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, UNIX_MS, genesis};

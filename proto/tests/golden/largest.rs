@@ -4,34 +4,34 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use stead_proto::backup::BackupSeen;
 use stead_proto::codec;
 use stead_proto::command::{Command, PlanReason};
-use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Request};
 use stead_proto::detect::{Detector, Inbound, Level};
-use stead_proto::fence::Fenced;
-use stead_proto::files::FilesSeen;
+use stead_proto::features::backup::BackupSeen;
+use stead_proto::features::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Request};
+use stead_proto::features::fence::Fenced;
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::forwarding::{Activity, ForwarderSeen};
+use stead_proto::features::integrity::baseline::{Baseline, FileChange, IntegritySeen, Item};
+use stead_proto::features::integrity::comparison::Baselines;
+use stead_proto::features::notify::{Mark, Phase};
 use stead_proto::flood::monitor::{
     Attacked, Flood, InSeen, OutSeen, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX, ThrottleState,
     TrafficSeen,
 };
-use stead_proto::forward::{Activity, ForwarderSeen};
-use stead_proto::host::baseline::{Baseline, FileChange, IntegritySeen, Item};
-use stead_proto::host::comparison::Baselines;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::{Incident, IncidentKind, Line};
 use stead_proto::incident_text::IncidentText;
 use stead_proto::isolation::{Accusation, Certificate, EvidenceKind as Found, Place, Sanction, Subject};
 use stead_proto::lease::{Message as Lease, Verdict};
-use stead_proto::limits::{BASELINES_BYTES_MAX, ITEM_NAME_BYTES_MAX, ITEM_VERSION_BYTES_MAX};
 use stead_proto::limits::{
-    COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCE_RESULTS_MAX, FORMER_KEYS_MAX, GROUNDS_MAX,
-    INCIDENT_LINES_MAX, INCIDENTS_MAX, LEASE_FRAME_BYTES_MAX, NAME_BYTES_MAX, NODES_MAX, NOTIFY_MAX,
-    REPORT_FRAME_BYTES_MAX, SERVICES_MAX, SITE_HISTORY_MAX, SNAPSHOT_BYTES_MAX, TEXT_BYTES_MAX, VOTERS_MAX,
+    BASELINES_BYTES_MAX, COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCE_RESULTS_MAX, FORMER_KEYS_MAX,
+    GROUNDS_MAX, INCIDENT_LINES_MAX, INCIDENTS_MAX, ITEM_NAME_BYTES_MAX, ITEM_VERSION_BYTES_MAX,
+    LEASE_FRAME_BYTES_MAX, NAME_BYTES_MAX, NODES_MAX, NOTIFY_MAX, REPORT_FRAME_BYTES_MAX, SERVICES_MAX,
+    SITE_HISTORY_MAX, SNAPSHOT_BYTES_MAX, TEXT_BYTES_MAX, VOTERS_MAX,
 };
 use stead_proto::memory::Memory;
 use stead_proto::message::Message;
-use stead_proto::notify::{Mark, Phase};
 use stead_proto::order::{Act, Order};
 use stead_proto::outside::{HostKey, HostKeyCheck, Ssh};
 use stead_proto::plan::{Epoch, Plan, Successor};

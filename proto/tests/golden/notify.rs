@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use stead_proto::features::notify::{
+    Channel, Delivery, Mark, Marks, Phase, RecipientSeen, Secret, Security, Style,
+};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::notify::{Channel, Delivery, Mark, Marks, Phase, RecipientSeen, Secret, Security, Style};
 use stead_proto::sign::Signed;
 
 use crate::parts::{CLUSTER, key, name};

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stead_proto::dns::Dns;
-use stead_proto::fence::{FenceAction, FencePolicy, FenceStep, Fenced, Fencing};
+use stead_proto::features::fence::spec::{FenceAction, FencePolicy, FenceStep};
+use stead_proto::features::fence::{Fenced, Fencing};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;

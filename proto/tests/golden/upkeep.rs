@@ -1,19 +1,22 @@
 //! Samples of absences, rebuilds, configuration files, forecasts, and what the site tells other people.
 
+use stead_proto::features::absence::Absence;
+use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
+use stead_proto::features::abuse::spec::AbuseSpec;
+use stead_proto::features::configuration::spec::{ConfigurationSpec, File, Origin, Tree};
+use stead_proto::features::configuration::{ConfigurationSeen, Rollout};
+use stead_proto::features::rebuild::spec::{Account, Package, RebuildPolicy, ServerSource, ServerTemplate};
+use stead_proto::features::rebuild::{Rebuild, RebuildSeen, RebuildStage};
+use stead_proto::features::status_page::spec::StatusPageSpec;
 use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
-use stead_proto::report::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
-use stead_proto::report::upkeep::{ConfigurationSeen, RebuildSeen, UpkeepSeen};
+use stead_proto::report::upkeep::UpkeepSeen;
 use stead_proto::roster::Role;
-use stead_proto::site::certificate::Reload;
-use stead_proto::site::configuration::{ConfigurationSpec, File, Origin, Tree};
-use stead_proto::site::public::{AbuseSpec, StatusPageSpec, Translation};
-use stead_proto::site::rebuild::{Account, Package, RebuildPolicy, ServerSource, ServerTemplate};
-use stead_proto::site::{HoldingText, Site};
+use stead_proto::site::holding::Translation;
+use stead_proto::site::{HoldingText, Reload, Site};
 use stead_proto::state::State;
 use stead_proto::state::ticket::Ticket;
-use stead_proto::upkeep::{Absence, Rebuild, RebuildStage, Rollout};
 
 use crate::parts::{CLUSTER, UNIX_MS, genesis, name};
 use crate::reports;
@@ -41,7 +44,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("forecast::SecretFile", forecast().secrets.remove(0), LIMIT);
     samples.add("forecast::ServedCertificate", forecast().certificates.remove(0), LIMIT);
     let contact = (NodeId(300), name("a"), KEY, vec!["192.0.2.1:7832".into()]);
-    let ticket = Ticket::new(CLUSTER, &[7; 32].into(), (name("b"), Role::Witness), [contact].into_iter());
+    let ticket = Ticket::new(CLUSTER, &[7; 32].into(), name("b"), Role::Witness, [contact].into_iter());
     samples.add("ticket::Ticket", ticket, LIMIT);
     site(samples);
     records(samples);

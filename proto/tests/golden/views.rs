@@ -197,7 +197,7 @@ fn history() -> History {
 
 fn requests() -> [(&'static str, Request); 13] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
-        Survey(stead_proto::site::database::Installation::Container("db".into())); Inspect; Forecast; Secrets;)
+        Survey(stead_proto::features::database::spec::Installation::Container("db".into())); Inspect; Forecast; Secrets;)
 }
 
 fn answers() -> [(&'static str, Answer); 13] {
@@ -214,7 +214,7 @@ fn answers() -> [(&'static str, Answer); 13] {
         Survey(crate::databases::SURVEY);
         Inspection(crate::hosts::inspection().into());
         Forecast(crate::upkeep::forecast().into());
-        Secrets([("a".into(), stead_proto::notify::Secret::Here("b".into()))].into());
+        Secrets([("a".into(), stead_proto::features::notify::Secret::Here("b".into()))].into());
     )
 }
 

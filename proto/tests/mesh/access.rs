@@ -2,14 +2,13 @@
 
 use crate::external_checks::{demoted, known, state, told};
 use crate::world::World;
-use stead_proto::host::access::LoginResult;
-use stead_proto::host::baseline::IntegritySeen;
+use stead_proto::features::access::LoginResult;
+use stead_proto::features::integrity::baseline::IntegritySeen;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
-use stead_proto::site::Watch;
-use stead_proto::site::firewall::Ports;
+use stead_proto::site::{Ports, Watch};
 use stead_proto::time::Span;
 
 const HALF_AN_HOUR_MS: u64 = 1_800_000;
@@ -82,7 +81,10 @@ fn a_port_is_an_incident_while_most_peers_can_connect_and_the_site_does_not_name
     let mut world = mesh();
     let is_told = |world: &World| told(world, &IncidentKind::OpenPorts(B)).is_some();
     world.outside.access.filtered.insert((A, B));
-    world.handle(B, Event::Listening([22, 80, 6_379].map(|port| (port, "redis".into())).into()));
+    world.handle(
+        B,
+        Event::Observed(Observation::Listening([22, 80, 6_379].map(|port| (port, "redis".into())).into())),
+    );
     world.run_ms(10_000);
     assert!(!is_told(&world), "a firewall admits only one peer");
 
@@ -94,7 +96,7 @@ fn a_port_is_an_incident_while_most_peers_can_connect_and_the_site_does_not_name
     world.run_ms(10_000);
     let all = state(&world).incidents;
     assert_eq!(
-        all.iter().filter(|it| it.matter == IncidentKind::OpenPorts(B)).count(),
+        all.iter().filter(|incident| incident.matter == IncidentKind::OpenPorts(B)).count(),
         1,
         "a restart does not end it"
     );
@@ -127,7 +129,9 @@ fn change_sshd(world: &mut World, peers: &[NodeId], result: LoginResult, login_k
     let revision = state(world).baselines.revision(B);
     world.handle(
         B,
-        Event::Integrity(Some(IntegritySeen { revision, login_keys, ..Default::default() }.into())),
+        Event::Observed(Observation::Integrity(Some(
+            IntegritySeen { revision, login_keys, ..Default::default() }.into(),
+        ))),
     );
     world.run_ms(15_000);
 }

@@ -2,13 +2,13 @@
 
 use crate::databases::{name, protected};
 use crate::world::{World, member};
-use stead_proto::backup::{BackupSeen, Snapshot};
+use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
+use stead_proto::features::backup::{BackupSeen, Snapshot};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::BACKUP_KEEP_MS_MIN;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
-use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::state::State;
 
 #[test]
@@ -36,7 +36,7 @@ fn only_a_lasting_problem_of_one_of_its_servers_is_an_incident() {
         (copy, BackupSeen::default(), true),
         (copy, BackupSeen { newest, ..BackupSeen::default() }, false),
     ] {
-        world.handle(node, Event::Backup { name: name(), seen: seen.clone().into() });
+        world.handle(node, Event::Observed(Observation::Backup { name: name(), seen: seen.clone().into() }));
         world.run_ms(2_000);
         assert_eq!(has_incident(&world), is_open, "{seen:?}");
     }

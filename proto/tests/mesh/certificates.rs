@@ -2,13 +2,13 @@
 
 use crate::world::{self, World, www};
 use stead_proto::dns::Dns;
+use stead_proto::features::certificates::seen::{CertificateClaim, CertificateSeen, Condition};
+use stead_proto::features::certificates::spec::{CertificateSpec, LETS_ENCRYPT};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
-use stead_proto::report::certificates::{CertificateClaim, CertificateSeen, Condition};
-use stead_proto::site::certificate::{CertificateSpec, LETS_ENCRYPT};
 
 const NODE: NodeId = NodeId(2);
 
@@ -57,7 +57,10 @@ fn open_line_after(world: &mut World, condition: Condition, leaf_bytes: usize) -
         revocation_error: None,
     };
     let claim = CertificateClaim { name: www(), leaf: vec![0; leaf_bytes], proof: Vec::new() };
-    world.handle(NODE, Event::Certificate { seen: seen.into(), claim: Some(claim.into()) });
+    world.handle(
+        NODE,
+        Event::Observed(Observation::Certificate { seen: seen.into(), claim: Some(claim.into()) }),
+    );
     world.run_ms(5_000);
     let state = world.state_at(world.log.len());
     let open = state.incidents.open(&IncidentKind::Certificate(NODE, www()))?;

@@ -2,12 +2,14 @@
 
 use crate::isolation::others;
 use crate::world::{World, key, member, settled, www};
-use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Record, Request, Stage};
+use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation};
+use stead_proto::features::database::{
+    Change, DatabaseSeen, DatabasesSeen, Position, Record, Request, Stage,
+};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
 use stead_proto::what_if::SimulatedMesh;
 
 const FLOOR: Position = Position { timeline: 1, lsn: 100 };
@@ -135,7 +137,7 @@ pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
 }
 
 fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
-    let revision = world.state_at(world.log.len()).databases.get(&name()).map_or(0, |it| it.revision);
+    let revision = world.state_at(world.log.len()).databases.get(&name()).map_or(0, |record| record.revision);
     let request = change.map(|change| Request { revision, nonce: 1, change });
     let stage = if request.is_none() { Stage::Primary } else { Stage::Waiting };
     let seen = DatabaseSeen {
@@ -158,7 +160,7 @@ fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
         verifier: Default::default(),
         copies,
     };
-    world.handle(node, Event::Databases(seen.into()));
+    world.handle(node, Event::Observed(Observation::Databases(seen.into())));
     world.run_ms(200);
 }
 

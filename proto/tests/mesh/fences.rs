@@ -1,9 +1,9 @@
 //! An isolated node is fenced once, by one node at a time, and only as the fence policy allows.
 
-use crate::world::{home, www};
+use crate::world::{World, home, key, settled, www};
 use stead_proto::command::{Command, Outcome};
-use stead_proto::fence::{ATTEMPTS_MAX, FencePolicy, Fenced};
-use stead_proto::fence::{FenceAction, FenceStep};
+use stead_proto::features::fence::Fenced;
+use stead_proto::features::fence::spec::{ATTEMPTS_MAX, FenceAction, FencePolicy, FenceStep};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Now;
@@ -12,8 +12,6 @@ use stead_proto::report::Report;
 use stead_proto::sign::Signed;
 use stead_proto::site::Site;
 use stead_proto::state::State;
-
-use crate::world::{World, key, settled};
 
 const BAD: NodeId = NodeId(3);
 

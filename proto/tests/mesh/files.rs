@@ -3,10 +3,10 @@
 use crate::isolation::others;
 use crate::rebuilds::change_site;
 use crate::world::{World, settled, www};
-use stead_proto::files::FilesSeen;
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::id::{Name, NodeId};
-use stead_proto::mesh::Event;
-use stead_proto::site::files::{FilesKind, FilesSpec};
+use stead_proto::mesh::{Event, Observation};
 
 fn shop() -> Name {
     "shop".parse().unwrap()
@@ -27,7 +27,7 @@ fn with_database() -> (World, NodeId) {
 }
 
 fn report(world: &mut World, node: NodeId, seen: FilesSeen) {
-    world.handle(node, Event::Files { name: shop(), seen: Box::new(seen) });
+    world.handle(node, Event::Observed(Observation::Files { name: shop(), seen: Box::new(seen) }));
     world.run_ms(2_000);
 }
 

@@ -6,6 +6,7 @@ use stead_proto::isolation::{Accusation, EvidenceKind, Probe, Sanction, Subject}
 use stead_proto::mesh::Event;
 use stead_proto::message::Message;
 use stead_proto::outside::Front;
+use stead_test_needs::is_long_run;
 
 use crate::external_checks::{NEW, demoted, known};
 use crate::isolation::{others, refused_by};
@@ -56,7 +57,7 @@ fn impersonating_a_server_and_dropping_its_reports_does_not_isolate_it() {
 
 #[test]
 fn impersonating_each_server_in_turn_does_not_take_the_site_down() {
-    for nodes in [3, 4, 5] {
+    for nodes in if is_long_run() { 3..=5 } else { 3..=3 } {
         let (mut world, first) = known(nodes);
         for victim in [first].into_iter().chain(others(&world, first)) {
             frame(&mut world, victim);

@@ -4,10 +4,10 @@ use crate::isolation::others;
 use crate::restart::shut_down;
 use crate::routing::found_by_name;
 use crate::world::{World, home, key};
-use stead_proto::forward::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
+use stead_proto::features::forwarding::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
 
 /// A mesh whose forwarders are all connected. The holder comes first.
@@ -38,7 +38,7 @@ fn connect(world: &mut World, node: NodeId, to: &[NodeId]) {
         unreachable: [].into(),
         activity,
     };
-    world.handle(node, Event::Forwarder(Some(Box::new(seen))));
+    world.handle(node, Event::Observed(Observation::Forwarder(Some(Box::new(seen)))));
 }
 
 fn route(world: &World, node: NodeId) -> &Route {

@@ -7,16 +7,16 @@ use crate::isolation::others;
 use crate::rebuilds::{change_site, leave, report};
 use crate::routing::{found_by_name, tell, unable};
 use crate::world::settled;
-use stead_proto::forward::Serve;
+use stead_proto::features::forwarding::Serve;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::DAY_MS;
-use stead_proto::mesh::{Event, UpkeepEvent};
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::report::NodeFault;
 
 #[test]
 fn a_full_primary_loses_endpoint_and_database_but_only_during_an_absence() {
     let (mut world, [primary, copy, _]) = protected(false);
-    report(&mut world, primary, UpkeepEvent::Full(true));
+    report(&mut world, primary, Observation::FullDisk(true));
     world.run_ms(5_000);
     assert_eq!((world.holders(), record(&world).primary), (vec![primary], primary));
 
@@ -26,8 +26,9 @@ fn a_full_primary_loses_endpoint_and_database_but_only_during_an_absence() {
     assert!(world.holders().len() == 1 && world.holders() != [primary]);
     assert_eq!(record(&world).primary, copy);
     assert!(state(&world).incidents.open(&IncidentKind::NodeUnwell(primary)).is_some());
-    let lines =
-        Vec::from_iter(state(&world).incidents.iter().flat_map(|it| &it.lines).map(ToString::to_string));
+    let lines = Vec::from_iter(
+        state(&world).incidents.iter().flat_map(|incident| &incident.lines).map(ToString::to_string),
+    );
     assert!(lines.iter().any(|line| line.contains("the disk of n") && line.contains("is full")), "{lines:?}");
 }
 
@@ -35,7 +36,7 @@ fn a_full_primary_loses_endpoint_and_database_but_only_during_an_absence() {
 fn nothing_moves_to_a_server_that_is_full_too() {
     let (mut world, all @ [primary, ..]) = protected(false);
     leave(&mut world, DAY_MS);
-    all.into_iter().rev().for_each(|node| report(&mut world, node, UpkeepEvent::Full(true)));
+    all.into_iter().rev().for_each(|node| report(&mut world, node, Observation::FullDisk(true)));
     world.run_ms(10_000);
     assert_eq!((world.holders(), record(&world).primary), (vec![primary], primary));
 }
@@ -45,7 +46,7 @@ fn a_full_server_takes_over_last() {
     let (mut world, holder) = settled(3);
     leave(&mut world, DAY_MS);
     let (full, other) = (others(&world, holder)[0], others(&world, holder)[1]);
-    report(&mut world, full, UpkeepEvent::Full(true));
+    report(&mut world, full, Observation::FullDisk(true));
     for (failing, next) in [(holder, other), (other, full)] {
         world.service(failing, false);
         world.run_ms(3_000);
@@ -59,7 +60,7 @@ fn a_full_holder_hands_over_to_a_server_without_a_token_only_if_it_forwards() {
         leave(&mut world, DAY_MS);
         let holder = world.holders()[0];
         others(&world, holder).into_iter().for_each(|node| tell(&mut world, node, unable()));
-        report(&mut world, holder, UpkeepEvent::Full(true));
+        report(&mut world, holder, Observation::FullDisk(true));
         world.run_ms(5_000);
         assert_eq!((world.holders().len(), world.holders() != [holder]), (1, moves));
     }

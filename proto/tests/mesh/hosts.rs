@@ -3,15 +3,15 @@
 use crate::external_checks::{demoted, told};
 use crate::world::{World, key, settled};
 use stead_proto::command::{Command, Outcome, Refusal};
-use stead_proto::host::FirewallTrial;
-use stead_proto::host::baseline::{IntegritySeen, Item};
-use stead_proto::host::comparison::{Found, Scan};
+use stead_proto::features::firewall::FirewallTrial;
+use stead_proto::features::firewall::spec::Firewall;
+use stead_proto::features::integrity::baseline::{IntegritySeen, Item};
+use stead_proto::features::integrity::comparison::{Found, Scan};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::{Event, Now};
+use stead_proto::mesh::{Event, Now, Observation};
 use stead_proto::order::{Act, Order};
 use stead_proto::reason::Reason;
-use stead_proto::site::firewall::Firewall;
 use stead_proto::state::State;
 
 const KEY: &str = "/keys key SHA256:new";
@@ -146,7 +146,7 @@ fn scan(world: &mut World, node: NodeId, names: &[&str]) {
     for _ in 0..10 {
         let state = state(world);
         let seen = state.baselines.compare(node, &scan, &state.site.integrity, &state.login_digests()).seen();
-        world.handle(node, Event::Integrity(Some(seen.into())));
+        world.handle(node, Event::Observed(Observation::Integrity(Some(seen.into()))));
         world.run_ms(500);
     }
 }

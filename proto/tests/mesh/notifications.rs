@@ -1,10 +1,11 @@
 //! Notifications are delivered at least once, and repeated only when necessary.
 
 use crate::world::{World, settled};
+use stead_proto::features::notify::{Channel, Secret, Style};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::notify::{Channel, Secret, Style};
 use stead_proto::order::Act;
+use stead_test_needs::is_long_run;
 
 const MINUTES_10: u64 = 600_000;
 
@@ -101,7 +102,8 @@ fn every_outage_is_sent_however_soon_after_the_last() {
 #[test]
 fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
     // Kill the leader before, during and after the delivery.
-    for killed_after in (0..6_000).step_by(250).chain([3_980, 3_990, 4_010, 4_020, 4_030, 4_040, 4_060]) {
+    let step_ms = if is_long_run() { 250 } else { 2_000 };
+    for killed_after in (0..6_000).step_by(step_ms).chain([3_980, 3_990, 4_010, 4_020, 4_030, 4_040, 4_060]) {
         let (mut world, holder) = with_recipient();
         let first = world.leader.unwrap();
         world.order(Act::TryNotices);

@@ -5,21 +5,20 @@ use crate::hosts::{state, unix_ms};
 use crate::world::{World, key, member, settled};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
-use stead_proto::database::Record;
+use stead_proto::features::database::Record;
+use stead_proto::features::rebuild::spec::{RebuildPolicy, ServerSource};
+use stead_proto::features::rebuild::{RebuildSeen, RebuildStage};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{BOOT_MS_MAX, COMMAND_FRAME_BYTES_MAX, DAY_MS};
-use stead_proto::mesh::{Event, Now, UpkeepEvent};
+use stead_proto::mesh::{Event, Now, Observation};
 use stead_proto::order::{Act, Order};
 use stead_proto::report::Report;
-use stead_proto::report::upkeep::RebuildSeen;
 use stead_proto::roster::{Member, Standing};
 use stead_proto::seed::Seed;
 use stead_proto::sign::Signed;
 use stead_proto::site::Site;
-use stead_proto::site::rebuild::{RebuildPolicy, ServerSource};
 use stead_proto::state::State;
-use stead_proto::upkeep::RebuildStage;
 
 const BUILDER: NodeId = NodeId(1);
 const OLD: NodeId = NodeId(2);
@@ -34,8 +33,8 @@ pub(crate) fn change_site(world: &mut World, change: impl FnOnce(&mut Site)) {
     world.run_ms(1_000);
 }
 
-pub(crate) fn report(world: &mut World, node: NodeId, event: UpkeepEvent) {
-    world.push(world.now, node, Event::Upkeep(Box::new(event)));
+pub(crate) fn report(world: &mut World, node: NodeId, event: Observation) {
+    world.push(world.now, node, Event::Observed(event));
     world.run_ms(2_000);
 }
 
@@ -69,7 +68,7 @@ fn stage(world: &World) -> Option<RebuildStage> {
 
 fn progress(world: &mut World, node: NodeId, is_done: bool) {
     let (epoch, ticket) = (state(world).rebuilds.last().unwrap().epoch, Some(key(TICKET).public()));
-    report(world, node, UpkeepEvent::Rebuild(Some(RebuildSeen { epoch, ticket, is_done, problem: None })));
+    report(world, node, Observation::Rebuild(Some(RebuildSeen { epoch, ticket, is_done, problem: None })));
 }
 
 /// The old server is lost, and the machine for the new one boots.
@@ -119,7 +118,8 @@ fn hears_nobody(report: &mut Report) {
 
 fn last_line(world: &World) -> String {
     let state = state(world);
-    let incident = state.incidents.iter().rfind(|it| it.matter == IncidentKind::Rebuild(OLD)).unwrap();
+    let incident =
+        state.incidents.iter().rfind(|incident| incident.matter == IncidentKind::Rebuild(OLD)).unwrap();
     incident.lines.last().unwrap().to_string()
 }
 
@@ -146,7 +146,11 @@ fn a_lost_server_is_replaced_and_the_new_one_may_serve_only_when_it_has_everythi
     assert_eq!(state.config.voters, [BUILDER, NodeId(3), NEW].into());
     assert!(!state.members.contains_key(&OLD) && state.former_keys.contains(&member(OLD.0).key));
     assert_eq!((state.name_of(OLD), state.name_of(NEW)), ("n2".into(), "n2".into()));
-    assert!(state.incidents.iter().all(|it| it.closed_unix_ms.is_some()), "{:?}", world.explain());
+    assert!(
+        state.incidents.iter().all(|incident| incident.closed_unix_ms.is_some()),
+        "{:?}",
+        world.explain()
+    );
 }
 
 #[test]
@@ -162,12 +166,12 @@ fn a_server_that_returns_in_time_stays_and_the_ticket_is_void() {
 fn a_server_whose_disk_stays_full_is_replaced_unless_it_gets_room_in_time() {
     let mut world = prepared();
     leave(&mut world, DAY_MS);
-    report(&mut world, OLD, UpkeepEvent::Full(true));
+    report(&mut world, OLD, Observation::FullDisk(true));
     world.run_ms(AFTER_MS - 5_000);
     assert_eq!(stage(&world), None);
     world.run_ms(10_000);
     assert_eq!(stage(&world), Some(RebuildStage::Ordered));
-    report(&mut world, OLD, UpkeepEvent::Full(false));
+    report(&mut world, OLD, Observation::FullDisk(false));
     assert_eq!(stage(&world), Some(RebuildStage::Abandoned));
 }
 
@@ -175,7 +179,7 @@ fn a_server_whose_disk_stays_full_is_replaced_unless_it_gets_room_in_time() {
 fn a_missing_report_does_not_show_that_a_disk_has_room_again() {
     let mut world = prepared();
     leave(&mut world, DAY_MS);
-    report(&mut world, OLD, UpkeepEvent::Full(true));
+    report(&mut world, OLD, Observation::FullDisk(true));
     world.run_ms(AFTER_MS + 5_000);
     assert_eq!(stage(&world), Some(RebuildStage::Ordered));
     let abandon = Command::Rebuild { old: OLD, reports: signed(&world, |_| ()), unix_ms: 0 };
@@ -196,7 +200,7 @@ fn a_provider_that_fails_does_not_hold_up_a_rebuild_at_another() {
     change(&mut world, "/bin/rent-elsewhere");
     leave(&mut world, DAY_MS);
     for node in [OLD, other] {
-        report(&mut world, node, UpkeepEvent::Full(true));
+        report(&mut world, node, Observation::FullDisk(true));
     }
     world.run_ms(AFTER_MS + 5_000);
     progress(&mut world, BUILDER, false);
@@ -206,12 +210,12 @@ fn a_provider_that_fails_does_not_hold_up_a_rebuild_at_another() {
     change(&mut world, "/bin/rent");
     let (epoch, problem) = (state(&world).rebuilds[0].epoch, Some("no answer".into()));
     let stuck = RebuildSeen { epoch, ticket: None, is_done: false, problem };
-    report(&mut world, BUILDER, UpkeepEvent::Rebuild(Some(stuck)));
+    report(&mut world, BUILDER, Observation::Rebuild(Some(stuck)));
     assert_eq!(awaited(&world), OLD);
     change(&mut world, "/bin/rent-elsewhere");
     assert_eq!(awaited(&world), other);
 
-    report(&mut world, other, UpkeepEvent::Full(false));
+    report(&mut world, other, Observation::FullDisk(false));
     assert_eq!(awaited(&world), OLD);
 }
 
@@ -233,8 +237,11 @@ fn only_a_servers_own_recent_report_shows_that_its_disk_is_full() {
 #[test]
 fn a_machine_that_never_joins_is_given_up_and_the_budget_allows_no_second() {
     let mut world = booting();
-    let after =
-        |ms| Command::Rebuild { old: OLD, reports: signed(&world, |it| it.unix_ms += ms), unix_ms: 0 };
+    let after = |ms| Command::Rebuild {
+        old: OLD,
+        reports: signed(&world, |report| report.unix_ms += ms),
+        unix_ms: 0,
+    };
     let (early, late) = (after(BOOT_MS_MAX - 10_000), after(BOOT_MS_MAX));
     assert!(!is_accepted(state(&world), &early));
     world.commit(&late);
@@ -292,12 +299,12 @@ fn neither_the_primary_of_a_database_nor_an_outage_before_the_absence_causes_a_r
 #[test]
 fn a_lock_at_the_provider_is_an_urgent_incident_until_it_is_lifted() {
     let (mut world, kind) = (settled(3).0, IncidentKind::Locked(OLD));
-    report(&mut world, BUILDER, UpkeepEvent::Locked([(OLD, "hetzner".into())].into()));
+    report(&mut world, BUILDER, Observation::Locked([(OLD, "hetzner".into())].into()));
     assert!(
         kind.is_urgent()
             && told(&world, &kind).unwrap().lines[0].to_string().starts_with("hetzner has locked n2")
     );
-    report(&mut world, BUILDER, UpkeepEvent::Locked([].into()));
+    report(&mut world, BUILDER, Observation::Locked([].into()));
     assert_eq!(told(&world, &kind), None);
 }
 

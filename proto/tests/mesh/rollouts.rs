@@ -4,11 +4,11 @@ use crate::external_checks::told;
 use crate::hosts::state;
 use crate::rebuilds::{change_site, report};
 use crate::world::{World, settled, web};
+use stead_proto::features::configuration::ConfigurationSeen;
+use stead_proto::features::configuration::spec::{ConfigurationSpec, File, Origin, Tree};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::UpkeepEvent;
-use stead_proto::report::upkeep::ConfigurationSeen;
-use stead_proto::site::configuration::{ConfigurationSpec, File, Origin, Tree};
+use stead_proto::mesh::Observation;
 
 fn version(number: u8) -> Tree {
     Tree::of([("site.conf".into(), File { is_executable: false, bytes: vec![number] })].into())
@@ -24,11 +24,11 @@ fn apply(world: &mut World, number: u8) {
     change_site(world, |site| drop(site.configuration.insert(web(), spec)));
 }
 
-/// Ends the trial on the server whose turn it is, and returns that server.
-fn end_trial(world: &mut World, problem: Option<&str>) -> NodeId {
+/// Ends the test on the server whose turn it is, and returns that server.
+fn end_test(world: &mut World, problem: Option<&str>) -> NodeId {
     let rollout = state(world).rollout(&web()).unwrap();
     let seen = ConfigurationSeen { digest: rollout.digest, problem: problem.map(Into::into) };
-    report(world, rollout.trying.unwrap(), UpkeepEvent::Configuration([(web(), seen)].into()));
+    report(world, rollout.trying.unwrap(), Observation::Configuration([(web(), seen)].into()));
     rollout.trying.unwrap()
 }
 
@@ -48,7 +48,7 @@ fn a_version_reaches_one_server_at_a_time_and_the_holder_last() {
     world.run_ms(10_000);
     for servers in 1..=3 {
         assert_eq!(servers_with(&world, 1), servers);
-        assert_eq!(end_trial(&mut world, None) == holder, servers == 3);
+        assert_eq!(end_test(&mut world, None) == holder, servers == 3);
     }
     assert_eq!(*state(&world).rollout(&web()).unwrap().stable, version(1));
 }
@@ -58,22 +58,22 @@ fn a_failure_returns_all_servers_to_the_last_good_version_until_another_one_work
     let (mut world, kind) = (settled(3).0, IncidentKind::Configuration(web()));
     apply(&mut world, 1);
     for _ in 0..3 {
-        end_trial(&mut world, None);
+        end_test(&mut world, None);
     }
     apply(&mut world, 2);
-    end_trial(&mut world, None);
-    end_trial(&mut world, Some("syntax error"));
+    end_test(&mut world, None);
+    end_test(&mut world, Some("syntax error"));
     assert_eq!(servers_with(&world, 1), 3);
     assert!(told(&world, &kind).unwrap().lines[0].to_string().ends_with("syntax error"));
     apply(&mut world, 3);
     for _ in 0..3 {
-        end_trial(&mut world, None);
+        end_test(&mut world, None);
     }
     assert_eq!((servers_with(&world, 3), told(&world, &kind)), (3, None));
 }
 
 #[test]
-fn a_server_that_falls_silent_in_its_trial_stops_the_rollout_and_one_that_was_down_before_does_not() {
+fn a_server_that_falls_silent_in_its_test_stops_the_rollout_and_one_that_was_down_before_does_not() {
     let (mut world, _) = settled(3);
     apply(&mut world, 1);
     let lost = state(&world).rollout(&web()).unwrap().trying.unwrap();
@@ -83,6 +83,6 @@ fn a_server_that_falls_silent_in_its_trial_stops_the_rollout_and_one_that_was_do
     world.run_ms(15_000);
     assert_eq!(servers_with(&world, 1), 0);
     apply(&mut world, 2);
-    assert!([(); 2].iter().all(|()| end_trial(&mut world, None) != lost));
+    assert!([(); 2].iter().all(|()| end_test(&mut world, None) != lost));
     assert_eq!(servers_with(&world, 2), 3);
 }

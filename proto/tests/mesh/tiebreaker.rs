@@ -72,7 +72,7 @@ fn the_other_voter_takes_over_and_keeps_the_site_when_the_holder_returns() {
         world.node(holder).records.take_if(|_| has_rebooted);
         world.boot(holder);
         serves_throughout(&mut world, other, 30_000);
-        assert_eq!(world.outside.ticket, None, "both voters agree again");
+        assert_eq!(world.outside.ballot, None, "both voters agree again");
         world.crash(other);
         world.until_served(Some(other), 7_000);
     }
@@ -119,9 +119,9 @@ fn a_lone_holder_that_loses_the_dns_service_stops_before_the_other_one_starts() 
 #[test]
 fn a_ticket_that_a_crashed_agent_left_behind_is_removed() {
     let (mut world, holder, _) = two();
-    world.outside.ticket = Some("stead vote node=1 agent=7 at=1".into());
+    world.outside.ballot = Some("stead vote node=1 agent=7 at=1".into());
     serves_throughout(&mut world, holder, 105_000);
-    assert_eq!(world.outside.ticket, None);
+    assert_eq!(world.outside.ballot, None);
 }
 
 #[test]

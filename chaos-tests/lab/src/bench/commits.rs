@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, ensure};
 use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::order::Act;

@@ -38,7 +38,8 @@ impl Pebble {
     pub fn start(
         namespace: &Namespace,
         directory: &Path,
-        (at, port): (IpAddr, u16),
+        at: IpAddr,
+        port: u16,
         lifetime_s: u64,
     ) -> anyhow::Result<Self> {
         create_api_certificate(directory, at)?;
@@ -80,7 +81,7 @@ impl Pebble {
 
     fn get(&self, url: &str) -> anyhow::Result<String> {
         let roots = RootCerts::new_with_certs(&[Certificate::from_pem(&fs::read(&self.root_file)?)?]);
-        let client = stead_node::web::client_with_roots(TIMEOUT, roots);
+        let client = stead_node::base::web::client_with_roots(TIMEOUT, roots);
         Ok(self.namespace.run(|| client.get(url).call()?.body_mut().read_to_string())??)
     }
 }

@@ -30,7 +30,7 @@ pub const TARGETS: [Target; 15] = [
     target("agent", files::agent),
     target("answer", wire::answer),
     target("bundle", files::bundle),
-    target("certificate", |der| stead_node::certificates::Leaf::parse(der).is_some()),
+    target("certificate", |der| stead_node::features::certificates::Leaf::parse(der).is_some()),
     target("command", mesh::command),
     target("context", files::context),
     target("conviction", proofs::conviction),

@@ -32,7 +32,9 @@ fn add_to_site(mesh: &TestMesh, sections: &str) {
 #[track_caller]
 fn until(mesh: &mut TestMesh, what: &str, is_so: impl Fn(&State) -> bool) -> State {
     let found = mesh.stage.until(what, WITHIN, |stage| Some(stage.status(0).ok()?.state).filter(&is_so));
-    found.unwrap_or_else(|error| panic!("{error:#}\n{:?}", mesh.stage.status(0).map(|it| it.state.incidents)))
+    found.unwrap_or_else(|error| {
+        panic!("{error:#}\n{:?}", mesh.stage.status(0).map(|status| status.state.incidents))
+    })
 }
 
 fn write_script(path: &Path, text: &str) {

@@ -14,11 +14,11 @@ use stead_lab::bad_input::TestMesh;
 use stead_lab::benign_fault::clock;
 use stead_lab::fakes::pebble::Pebble;
 use stead_lab::name_servers::{HOST, Kind, NameServer, ZONE, access};
-use stead_node::certificates::Leaf;
+use stead_node::features::certificates::Leaf;
 use stead_proto::codec::versions::MeshVersion;
+use stead_proto::features::certificates::seen::Condition;
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
-use stead_proto::report::certificates::Condition;
 use stead_test_attribute::needs;
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
@@ -36,8 +36,8 @@ fn certificates_are_issued_renewed_served_and_revoked() {
         (scene.stage.lab.namespace(CA_HOST).unwrap(), scene.stage.lab.address(Family::Ip4, CA_HOST));
     let _bind = NameServer::primary(Kind::Bind, host, files.path(), &[at], "").unwrap();
     // By a clock that is a day ahead, these certificates have expired when they are issued.
-    let ca = Pebble::start(host, &files.path().join("ca"), (at, 14_000), 80_000).unwrap();
-    let brief_ca = Pebble::start(host, &files.path().join("brief"), (at, 15_000), 12).unwrap();
+    let ca = Pebble::start(host, &files.path().join("ca"), at, 14_000, 80_000).unwrap();
+    let brief_ca = Pebble::start(host, &files.path().join("brief"), at, 15_000, 12).unwrap();
     let token_file = access(at, files.path()).unwrap().token_file;
     let section = |name: &str, names: &[&str], Pebble { url, root_file, .. }: &Pebble| {
         format!(
@@ -110,7 +110,7 @@ fn the_operator_is_warned(scene: &mut TestMesh) {
 fn the_error_page_answers_over_tls(scene: &mut TestMesh, ca: &Pebble) {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.issuing_root().unwrap().as_bytes()).unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder_with_provider(stead_node::ciphers::provider());
+    let config = rustls::ClientConfig::builder_with_provider(stead_node::base::ciphers::provider());
     let config = config
         .with_safe_default_protocol_versions()
         .unwrap()

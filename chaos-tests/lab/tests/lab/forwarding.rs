@@ -14,7 +14,7 @@ use stead_lab::bad_input::command_line;
 use stead_lab::flood::flooder::{Order, Way};
 use stead_lab::lab::forwarding::browser::{Fallback, during};
 use stead_lab::lab::forwarding::{FREE_PORTS, ForwardingLab, VISITOR};
-use stead_proto::forward::{Admission, Forward, Route, Serve, Table};
+use stead_proto::features::forwarding::{Admission, Forward, Route, Serve, Table};
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::LEASE_MAX;
 use stead_proto::order::Act;

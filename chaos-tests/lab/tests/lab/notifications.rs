@@ -172,10 +172,10 @@ fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
     runs_the_documented_commands(&scene);
 }
 
-/// Reuses this mesh to run the commands of docs/command-line.md. Skips those that create a mesh, never exit, or
-/// name an incident that this mesh does not have.
+/// Reuses this mesh to run the commands of docs/command-line.md. Skips those that create a mesh, never exit, ask the
+/// internet, or name an incident that this mesh does not have.
 fn runs_the_documented_commands(scene: &TestMesh) {
-    let elsewhere = ["deploy", "watch", "--watch", "97"];
+    let elsewhere = ["away", "deploy", "watch", "--watch", "97"];
     let lines = documents::fenced(include_str!("../../../../docs/command-line.md"), "sh");
     let all = lines.iter().flat_map(|line| documents::commands_in(line));
     let here = all

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use stead_lab::lab::database::DatabaseLab;
 use stead_lab::lab::database::backup::PASSWORD_FILE;
-use stead_proto::backup::BackupStep;
+use stead_proto::features::backup::BackupStep;
 use stead_test_attribute::needs;
 
 use crate::databases::{PROGRAM, run};
@@ -29,11 +29,15 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
         fails(lab, "backup run main --prove", "b cannot copy backup main to /run/backups/disk")?;
         let listed: Value = serde_json::from_str(&lab.stead(&format!("backup list main --json {PATIENT}"))?)?;
         let snapshots = listed["snapshots"].as_array().cloned().unwrap_or_default();
-        ensure!(["b", "c"].iter().all(|node| snapshots.iter().any(|it| it["node"] == *node)), "{listed}");
-        ensure!(snapshots.iter().all(|it| it["from"] == "b"), "the primary was dumped: {listed}");
+        ensure!(
+            ["b", "c"].iter().all(|node| snapshots.iter().any(|snapshot| snapshot["node"] == *node)),
+            "{listed}"
+        );
+        ensure!(snapshots.iter().all(|snapshot| snapshot["from"] == "b"), "the primary was dumped: {listed}");
         let seen = lab.backup_seen()?;
         ensure!(
-            seen.problem.is_none() && seen.proven_unix_ms == seen.newest.as_ref().map(|it| it.unix_ms),
+            seen.problem.is_none()
+                && seen.proven_unix_ms == seen.newest.as_ref().map(|snapshot| snapshot.unix_ms),
             "{seen:?}"
         );
 
@@ -95,7 +99,7 @@ fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
         );
         fails(lab, "backup run main --prove", "less than half the earlier size")?;
         let seen = lab.backup_seen()?;
-        ensure!(seen.proven_unix_ms == seen.newest.as_ref().map(|it| it.unix_ms), "{seen:?}");
+        ensure!(seen.proven_unix_ms == seen.newest.as_ref().map(|snapshot| snapshot.unix_ms), "{seen:?}");
         lab.server(2)?
             .shell("initdb --no-sync \"$PGDATA\"; pg_ctl start -l \"$PGDATA.log\" -o '-k /run/postgresql'")?;
         for (at, expected) in [(&after, "1|1"), (&before, &sum)] {
@@ -147,7 +151,7 @@ fn a_hostile_server_can_neither_delete_nor_poison_a_backup() {
         let has = |lab: &DatabaseLab, count, from| {
             let seen = lab.backup_seen()?;
             ensure!(
-                seen.snapshots == count && seen.newest.as_ref().is_some_and(|it| it.from == from),
+                seen.snapshots == count && seen.newest.as_ref().is_some_and(|snapshot| snapshot.from == from),
                 "{seen:?}"
             );
             Ok(())

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use stead_lab::lab::database::checker::Checker;
 use stead_lab::lab::database::fault::{Fault, Second, play};
 use stead_lab::lab::database::{APPLICATION, DATA, DatabaseLab, Disks, Part};
-use stead_node::database::Session;
-use stead_proto::site::database::{Alone, Engine};
+use stead_node::features::database::Session;
+use stead_proto::features::database::spec::{Alone, Engine};
 use stead_test_attribute::needs;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");

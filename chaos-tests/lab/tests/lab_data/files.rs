@@ -1,12 +1,12 @@
-//! A directory and a SQLite database on a and b, with real agents. The unit tests of `node/src/files` cover the rules.
+//! A directory and a SQLite database on a and b, with real agents. The unit tests of `node/src/features/files` cover the rules.
 
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
 use stead_lab::lab::database::DatabaseLab;
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::site::files::{FilesKind, FilesSpec};
 use stead_test_attribute::needs;
 
 use crate::databases::run;

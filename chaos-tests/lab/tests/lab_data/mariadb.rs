@@ -7,8 +7,8 @@ use rustix::process::Signal;
 use stead_lab::lab::database::checker::Checker;
 use stead_lab::lab::database::fault::{Fault, Second, play};
 use stead_lab::lab::database::{DatabaseLab, MARIADB_APPLICATION, Part};
+use stead_proto::features::database::spec::{Alone, Engine};
 use stead_proto::incident::IncidentKind;
-use stead_proto::site::database::{Alone, Engine};
 use stead_test_attribute::needs;
 
 use crate::databases::run_with;

@@ -6,9 +6,10 @@ use stead_lab::providers::{
     DigitalOcean, Ec2, Fault, Fenced, Hetzner, Issuer, Ovh, Provider, ProviderApi, READER, Scaleway, TOKEN,
     Vultr,
 };
-use stead_node::fence::{run, services, survey};
+use stead_node::features::fence::{Incomplete, run, services, survey};
 use stead_proto::dns::Dns;
-use stead_proto::fence::{FenceAction, FenceOrder, FenceStep};
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::fence::spec::{FenceAction, FenceStep};
 use stead_proto::id::{Name, NodeId};
 use tempfile::TempDir;
 
@@ -56,9 +57,15 @@ fn fences<C: ProviderApi>(service: &str, company: C, fenced: fn(&mut C) -> &mut 
     let actions = [FenceAction::Firewall("38".into()), FenceAction::PowerOff];
     for action in actions.into_iter().filter(|action| services(action).contains(&service)) {
         let (reader, _directory) = step(service, &provider, READER, action.clone());
-        assert!(run(&order(2, &[&reader]), WITHIN).unwrap_err().contains("may only read"), "{service}");
+        assert!(
+            run(&order(2, &[&reader]), WITHIN).unwrap_err().to_string().contains("may only read"),
+            "{service}"
+        );
         let (step, _directory) = step(service, &provider, TOKEN, action);
-        assert!(run(&order(9, &[&step]), WITHIN).unwrap_err().contains("address of web9"), "{service}");
+        assert!(
+            run(&order(9, &[&step]), WITHIN).unwrap_err().to_string().contains("address of web9"),
+            "{service}"
+        );
         provider.fail([Fault::Says(503, "<html>".into()), Fault::Passes, Fault::Passes, Fault::Lost]);
         assert_eq!(run(&order(2, &[&step]), WITHIN), Ok(()), "{service}");
         if step.action == FenceAction::PowerOff {
@@ -99,7 +106,7 @@ fn a_request_that_was_accepted_and_failed_is_no_fence() {
     provider.with(|project| project.fails = true);
     assert_eq!(
         run(&order(1, &[&step]), Duration::ZERO),
-        Err("hetzner has not completed power_off in time".into())
+        Err(Incomplete(vec!["hetzner has not completed power_off in time".into()]))
     );
     provider.with(|project| project.fails = true);
     assert_eq!(run(&order(1, &[&step]), WITHIN), Ok(()));
@@ -111,7 +118,7 @@ fn an_account_that_fails_does_not_stop_the_fence_in_another() {
     let [one, other] = [1, 2].map(|last| Provider::start(hetzner(&[last])).unwrap());
     let (expired, _directory) = step("hetzner", &one, "s3cret-and-old", FenceAction::PowerOff);
     let (good, _directory) = step("hetzner", &other, TOKEN, FenceAction::PowerOff);
-    let why = run(&order(2, &[&expired, &good]), WITHIN).unwrap_err();
+    let why = run(&order(2, &[&expired, &good]), WITHIN).unwrap_err().to_string();
     assert!(why.contains(&expired.token_file) && !why.contains("s3cret"), "{why}");
     assert_eq!(other.with(|project| project.fenced.off.len()), 1);
 }
@@ -124,7 +131,12 @@ fn only_the_credentials_of_the_isolated_server_are_revoked() {
         provider.fail([Fault::Passes, Fault::Passes, Fault::Lost]);
         assert_eq!(run(&order(1, &[&step]), WITHIN), Ok(()), "{service}");
         assert_eq!(provider.with(|issuer| issuer.0.clone()), ["stead-web10".into()].into());
-        assert!(run(&order(2, &[&step]), WITHIN).unwrap_err().contains("no credentials named stead-web2"));
+        assert!(
+            run(&order(2, &[&step]), WITHIN)
+                .unwrap_err()
+                .to_string()
+                .contains("no credentials named stead-web2")
+        );
     }
 }
 

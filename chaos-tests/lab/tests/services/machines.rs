@@ -5,7 +5,7 @@ use stead_lab::providers::{
 };
 use stead_node::floating::Failure;
 use stead_node::servers::{check, create, list};
-use stead_proto::site::rebuild::{Account, ServerTemplate};
+use stead_proto::features::rebuild::spec::{Account, ServerTemplate};
 
 use crate::access;
 
@@ -36,7 +36,7 @@ fn rents<C: ProviderApi + Default>(service: &str, image: &str, rentals: fn(&mut 
 
     provider.with(|company| rentals(company).locked.insert(1));
     let machines = list(&template.account).unwrap();
-    let listed = Vec::from_iter(machines.iter().map(|it| (it.name.as_str(), it.is_locked)));
+    let listed = Vec::from_iter(machines.iter().map(|machine| (machine.name.as_str(), machine.is_locked)));
     assert_eq!(listed, [("web-1", false), ("web-2", true)], "{service}");
     assert!(machines.last().unwrap().addresses.contains(&Rentals::address(1)), "{machines:?}");
     assert_eq!(provider.with(|company| rentals(company).created.remove(&0).unwrap().1), USER_DATA);

@@ -53,7 +53,10 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<()> {
         compare(&whole, &coarse)?;
     }
     ensure!(
-        [coarse, whole].iter().filter_map(|outcomes| Summary::of(outcomes)).all(|it| it.meets_goal()),
+        [coarse, whole]
+            .iter()
+            .filter_map(|outcomes| Summary::of(outcomes))
+            .all(|summary| summary.meets_goal()),
         "the goal is missed: 99.99 % at the median, 99.9 % at worst, no write lost. Trace a seed with: cargo sim three-weeks --coarse --trace --first SEED"
     );
     Ok(())
@@ -65,9 +68,9 @@ fn play_whole(
     coarse: &[Outcome],
     mut record: Option<Record>,
 ) -> anyhow::Result<Vec<Outcome>> {
-    let mut whole = Vec::from_iter(coarse.iter().filter_map(|it| record.as_ref()?.whole(it)));
+    let mut whole = Vec::from_iter(coarse.iter().filter_map(|run| record.as_ref()?.whole(run)));
     let seeds = Vec::from_iter(
-        coarse.iter().map(|it| it.seed).filter(|seed| whole.iter().all(|it| it.seed != *seed)),
+        coarse.iter().map(|run| run.seed).filter(|seed| whole.iter().all(|run| run.seed != *seed)),
     );
     whole.iter().try_for_each(|outcome| print_json(arguments, outcome))?;
     if !seeds.is_empty() {
@@ -79,7 +82,7 @@ fn play_whole(
         )?;
     }
     whole.extend(play_all(arguments, Pace::Whole, &seeds, |outcome| {
-        let both = record.as_mut().zip(coarse.iter().find(|it| it.seed == outcome.seed));
+        let both = record.as_mut().zip(coarse.iter().find(|run| run.seed == outcome.seed));
         both.map_or(Ok(()), |(record, coarse)| record.add(outcome.clone(), coarse.clone()))
     })?);
     whole.sort_by_key(|outcome| outcome.seed);
@@ -139,7 +142,7 @@ fn print(pace: &str, outcomes: &[Outcome], worst: usize) -> io::Result<()> {
         "{runs} {pace} seeds: available {median_percent:.4} % at the median, {worst_percent:.4} % at worst; \
          {writes_lost} of {writes} acknowledged writes lost, {violations} violations"
     )?;
-    sorted.sort_by_key(|it| std::cmp::Reverse((it.writes_lost, it.down())));
+    sorted.sort_by_key(|run| std::cmp::Reverse((run.writes_lost, run.down())));
     let seconds = |us: u64| Duration::from_micros(us).as_secs_f64();
     for outcome in sorted.into_iter().take(worst) {
         let causes = Vec::from_iter(

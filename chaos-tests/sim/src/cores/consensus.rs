@@ -110,7 +110,7 @@ impl World {
         let (state, last) = (leader.disk.state.clone(), leader.disk.last);
         let mut followers = BTreeSet::from([node]);
         let members: Vec<NodeId> =
-            self.voters.union(&self.learners).copied().filter(|it| *it != node).collect();
+            self.voters.union(&self.learners).copied().filter(|other| *other != node).collect();
         for peer in members {
             if !self.carries(node, peer)
                 || !self.carries(peer, node)

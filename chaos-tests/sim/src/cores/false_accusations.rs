@@ -38,7 +38,7 @@ impl World {
             self.hosts
                 .get(*node)
                 .and_then(|host| host.agent.as_ref())
-                .is_some_and(|it| !it.decided.serves.is_empty())
+                .is_some_and(|agent| !agent.decided.serves.is_empty())
         };
         others.iter().find(serves).or_else(|| others.first()).copied().unwrap_or_default()
     }

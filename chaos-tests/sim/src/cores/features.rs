@@ -3,10 +3,10 @@
 use crate::mesh::fixtures::{web, www};
 use crate::models::site::{database, domain};
 use crate::rng::Rng;
-use stead_proto::forward::{Forward, Serve};
+use stead_proto::features::database::spec::Alone;
+use stead_proto::features::forwarding::{Forward, Serve};
 use stead_proto::id::NodeId;
 use stead_proto::site::Site;
-use stead_proto::site::database::Alone;
 
 /// The first has the data.
 pub(super) const DATABASE_SERVERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];

@@ -67,7 +67,9 @@ impl Checker {
         if let Effect::Send { to, bytes } = effect {
             match Message::decode(bytes) {
                 // Skip forwarded accusations, which repeat.
-                Ok(Message::Testimony(signed)) if signed.verify(cluster).is_ok_and(|it| it.by == node) => {
+                Ok(Message::Testimony(signed))
+                    if signed.verify(cluster).is_ok_and(|accusation| accusation.by == node) =>
+                {
                     self.log_step(|| format!("{node} to {to}: {:?}", signed.verify(cluster)));
                 }
                 Ok(Message::Lease(endpoint, message)) => {
@@ -97,7 +99,7 @@ impl Checker {
     }
 
     /// The gate of `node` opens for an address under an epoch, or stays open, until the true instant `end_ns`.
-    pub fn opened(&mut self, node: NodeId, (address, epoch): (IpAddr, Epoch), end_ns: u64) {
+    pub fn opened(&mut self, node: NodeId, address: IpAddr, epoch: Epoch, end_ns: u64) {
         if !self.is_open(node, address) {
             self.log_step(|| format!("{node} opens its gate for {address} under {epoch}"));
         }

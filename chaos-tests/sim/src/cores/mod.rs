@@ -105,7 +105,7 @@ fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
 /// If the number of CPUs is unknown.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
     let run = |seed| Ok(play(seed, search.lasts, StepLog::default()));
-    play_all((search.seed, search.seeds), search.within, run, progress)
+    play_all(search.seed, search.seeds, search.within, run, progress)
 }
 
 /// The CPU time of this thread.

@@ -27,7 +27,7 @@ impl World {
             self.hosts
                 .get(&one)
                 .and_then(|host| host.agent.as_ref())
-                .is_none_or(|it| it.decided.refused.contains(&other))
+                .is_none_or(|agent| agent.decided.refused.contains(&other))
         };
         !self.cut.contains(&(from, to))
             && !refuses(from, to)

@@ -11,9 +11,9 @@ use crate::models::TICK_MS;
 use crate::models::database::Source;
 use crate::models::view::View;
 use std::collections::BTreeMap;
+use stead_proto::features::database::spec::Alone;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Now;
-use stead_proto::site::database::Alone;
 
 const MS: u64 = 1_000_000;
 

@@ -5,12 +5,12 @@ use super::world::{Leadership, SimEvent, World};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use stead_proto::command::Command;
-use stead_proto::fence::FenceOrder;
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::notify::Notification;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::Swap;
 use stead_proto::memory::Memory;
 use stead_proto::mesh::Event;
-use stead_proto::notify::Notification;
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Ssh};
 use stead_proto::plan::Epoch;
 use stead_proto::time::Instant;
@@ -49,7 +49,7 @@ impl Surroundings for World {
 
     fn open_gate(&mut self, node: NodeId, address: IpAddr, epoch: Epoch, until: Instant) {
         if let Some(host) = self.hosts.get(&node) {
-            self.checker.opened(node, (address, epoch), host.clock.to_true_time(until));
+            self.checker.opened(node, address, epoch, host.clock.to_true_time(until));
         }
     }
 
@@ -75,9 +75,9 @@ impl Surroundings for World {
         self.ask_for_votes(node, highest_term);
     }
 
-    fn propose(&mut self, node: NodeId, ticket: u64, command: Box<Command>) {
+    fn propose(&mut self, node: NodeId, proposal: u64, command: Box<Command>) {
         let (Some(leadership), round) = (self.leadership(node), self.round()) else { return };
-        self.after(round, SimEvent::Proposal(leadership, ticket, command));
+        self.after(round, SimEvent::Proposal(leadership, proposal, command));
     }
 
     fn set_membership(&mut self, node: NodeId, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {

@@ -240,7 +240,7 @@ impl World {
                     .hosts
                     .get(&node)
                     .and_then(|host| host.agent.as_ref())
-                    .is_some_and(|it| it.life == life)
+                    .is_some_and(|agent| agent.life == life)
                 {
                     self.handle(node, event);
                 }
@@ -249,10 +249,10 @@ impl World {
             SimEvent::Applied { node, state } => self.apply(node, state),
             SimEvent::Beat(leadership) => self.beat(leadership),
             SimEvent::Count(leadership) => self.count(leadership),
-            SimEvent::Proposal(leadership, ticket, command) => {
+            SimEvent::Proposal(leadership, proposal, command) => {
                 let done = self.commit(leadership, &encoded(&command));
                 let Leadership { node, life, .. } = leadership;
-                self.after(0, SimEvent::Inner { node, life, event: Event::Proposed { ticket, done } });
+                self.after(0, SimEvent::Inner { node, life, event: Event::Proposed { proposal, done } });
             }
             SimEvent::Members(leadership, voters, learners) => self.follow(leadership, voters, learners),
             SimEvent::Companions => self.step_companions(),

@@ -9,8 +9,8 @@
 mod postgres;
 mod world;
 
+use stead_proto::features::database::spec::Engine;
 use stead_proto::rules::Rules;
-use stead_proto::site::database::Engine;
 
 use crate::rng::Rng;
 use world::World;

@@ -7,9 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::database::{Awaited, Data, Local, Marker, Position, Sender, Server, Standby, Writable};
+use stead_proto::features::database::spec::Engine;
+use stead_proto::features::database::{
+    Awaited, Data, Local, Marker, Position, Sender, Server, Standby, Writable,
+};
 use stead_proto::id::NodeId;
-use stead_proto::site::database::Engine;
 
 pub(super) const SYSTEM_ID: u64 = 7;
 /// Stands for a record that a bad rewind has destroyed.
@@ -153,7 +155,7 @@ impl Postgres {
             Process::Stopped => None,
             Process::Standby { .. } => wal.next_back(),
             Process::Primary(primary) => {
-                wal.rfind(|number| primary.pending.iter().all(|(_, it)| it != number))
+                wal.rfind(|number| primary.pending.iter().all(|(_, pending)| pending != number))
             }
         }
     }

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::database::relay::{Access, Client};
-use stead_proto::database::{
+use stead_proto::features::database::relay::{Access, Client};
+use stead_proto::features::database::spec::{Alone, Engine};
+use stead_proto::features::database::{
     Action, Awaited, Confirmed, DatabaseSeen, Facts, Keeper, Position, Record, Request, Takeover,
 };
 use stead_proto::id::NodeId;
 use stead_proto::rules::Rules;
-use stead_proto::site::database::{Alone, Engine};
 use stead_proto::time::{Instant, Span};
 
 use super::postgres::{Disk, GARBAGE, Postgres, Primary, Process, SYSTEM_ID};
@@ -152,7 +152,7 @@ impl<'t> World<'t> {
         Err(format!(
             "no recovery: {:?} {:?}",
             self.record(),
-            Vec::from_iter(self.hosts.iter().map(|it| &it.seen))
+            Vec::from_iter(self.hosts.iter().map(|host| &host.seen))
         ))
     }
 

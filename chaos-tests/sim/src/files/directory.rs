@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::files::brake::Losses;
-use stead_proto::files::{Content, Entry, Merge};
+use stead_proto::features::files::brake::Losses;
+use stead_proto::features::files::{Content, Entry, Merge};
 
 use super::{Defect, count, node};
 use crate::rng::Rng;
@@ -136,7 +136,7 @@ impl World {
     fn refresh(&mut self, at: usize, name: u64) {
         let server = &mut self.servers[at];
         let found = server.disk.get(&name).copied().map(content);
-        let changed = Entry::changed(server.index.get(&name), found, (node(at), self.unix_ms));
+        let changed = Entry::changed(server.index.get(&name), found, node(at), self.unix_ms);
         server.index.extend(changed.map(|entry| (name, entry)));
         server.lost.remove(&name);
     }
@@ -147,7 +147,8 @@ impl World {
                 continue;
             }
             self.refresh(at, name);
-            let is_readable = number(&entry).is_none_or(|it| self.servers[from].disk.get(&name) == Some(&it));
+            let is_readable =
+                number(&entry).is_none_or(|content| self.servers[from].disk.get(&name) == Some(&content));
             let server = &mut self.servers[at];
             let (next, is_conflict) = match entry.merge(server.index.get(&name), self.unix_ms) {
                 Merge::Note(next) => {
@@ -199,7 +200,7 @@ impl World {
 
 impl Server {
     fn has(&self, content: u64) -> bool {
-        self.disk.values().any(|it| *it == content)
+        self.disk.values().any(|stored| *stored == content)
     }
 }
 

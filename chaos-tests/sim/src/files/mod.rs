@@ -1,4 +1,4 @@
-//! Shared directories and SQLite databases in virtual time: the real decisions of `stead_proto::files`, on a model of the agent.
+//! Shared directories and SQLite databases in virtual time: the real decisions of `stead_proto::features::files`, on a model of the agent.
 //!
 //! Visitors write, the site moves, links and agents fail, and an operator makes mistakes. A run fails if a content disappears
 //! without a kept copy, if a mistake reaches another server unasked, or if the servers differ once the faults end.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::files::brake::{Contents, FileIdentity};
-use stead_proto::files::sqlite::{Brake, Facts, Live, Origin, Silence, Step, Version};
+use stead_proto::features::files::brake::{Contents, FileIdentity};
+use stead_proto::features::files::sqlite::{Brake, Facts, Live, Origin, Silence, Step, Version};
 
 use super::{Defect, count, node};
 use crate::rng::Rng;
@@ -207,8 +207,8 @@ impl World {
     }
 
     fn all_rows(&self) -> Rows {
-        let of = |it: &Server| {
-            [it.live.as_ref(), it.own.as_ref().map(|(_, rows)| rows), Some(&it.kept)]
+        let of = |server: &Server| {
+            [server.live.as_ref(), server.own.as_ref().map(|(_, rows)| rows), Some(&server.kept)]
                 .into_iter()
                 .flatten()
                 .flatten()

@@ -71,7 +71,7 @@ impl Fleet {
     /// # Errors
     /// If the number of CPUs is unknown.
     pub fn play(&self, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
-        play_all((self.seed, self.seeds), self.within, |seed| self.run(seed), progress)
+        play_all(self.seed, self.seeds, self.within, |seed| self.run(seed), progress)
     }
 
     fn run(&self, seed: u64) -> Result<Printed, String> {
@@ -93,7 +93,8 @@ impl Fleet {
 /// # Errors
 /// If the number of CPUs is unknown.
 pub fn play_all(
-    (first, seeds): (u64, u64),
+    first: u64,
+    seeds: u64,
     within: Duration,
     run: impl Fn(u64) -> Result<Printed, String> + Sync,
     progress: impl Fn(&Found) + Sync,

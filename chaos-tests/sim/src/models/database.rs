@@ -6,13 +6,13 @@
 use super::view::{Told, View};
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_proto::database::relay::Access;
-use stead_proto::database::{
+use stead_proto::features::database::relay::Access;
+use stead_proto::features::database::{
     Action, Awaited, Confirmed, Data, DatabaseSeen, DatabasesSeen, Facts, Keeper, Local, Marker, Position,
     Record, Sender, Server, Standby, Verifier, Writable,
 };
 use stead_proto::id::{NodeId, PublicKey};
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::rules::Rules;
 use stead_proto::time::Span;
 
@@ -218,13 +218,13 @@ impl Postgres {
             }
         }
         if let Some(seen) = seen.and_then(|seen| self.told.news(seen)) {
-            events.push(Event::Databases(Box::new(DatabasesSeen {
+            events.push(Event::Observed(Observation::Databases(Box::new(DatabasesSeen {
                 relay_key: PublicKey([1; 32]),
                 relay_port: 7_834,
                 relay_problem: None,
                 verifier: Verifier::default(),
                 copies: [(view.name.clone(), seen)].into(),
-            })));
+            }))));
         }
     }
 
@@ -345,7 +345,7 @@ impl Postgres {
 impl Source {
     /// Whether the relays lead a server here that knows this record.
     pub(crate) fn admits(&self, node: NodeId, record: Option<&Record>) -> bool {
-        record.is_some_and(|it| (it.primary, it.epoch) == (self.node, self.epoch))
+        record.is_some_and(|record| (record.primary, record.epoch) == (self.node, self.epoch))
             && self.copies.contains(&node)
     }
 }

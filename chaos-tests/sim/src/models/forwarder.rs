@@ -3,9 +3,9 @@
 use super::view::{Told, View};
 use crate::mesh::fixtures::home;
 use std::collections::BTreeSet;
-use stead_proto::forward::{Activity, ForwarderSeen};
+use stead_proto::features::forwarding::{Activity, ForwarderSeen};
 use stead_proto::id::{NodeId, PublicKey};
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 
 #[derive(Debug)]
 pub(crate) struct Forwarder {
@@ -28,14 +28,14 @@ impl Forwarder {
             return;
         }
         if let Some(connected) = self.connected.news(reached().collect()) {
-            events.push(Event::Forwarder(Some(Box::new(ForwarderSeen {
+            events.push(Event::Observed(Observation::Forwarder(Some(Box::new(ForwarderSeen {
                 key: PublicKey([2; 32]),
                 port: 7_833,
                 public: [home(view.me)].into(),
                 problem: None,
                 unreachable: BTreeSet::new(),
                 activity: Activity { connected, ..Activity::default() },
-            }))));
+            })))));
         }
     }
 }

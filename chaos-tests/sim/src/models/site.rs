@@ -2,9 +2,9 @@
 
 use crate::mesh::fixtures::{member, web, www};
 use stead_proto::dns::{self, Dns, TTL_S_DEFAULT};
-use stead_proto::forward::Forward;
+use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation};
+use stead_proto::features::forwarding::Forward;
 use stead_proto::id::NodeId;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
 use stead_proto::site::{Driver, EndpointSpec, HoldingText};
 
 pub(crate) const HOST: &str = "www.example.org";

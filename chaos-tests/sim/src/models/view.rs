@@ -1,6 +1,6 @@
 //! What the models on one server know in a step, and how they report to its core.
 
-use stead_proto::database::Record;
+use stead_proto::features::database::Record;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Now;
 use stead_proto::state::State;

@@ -1,17 +1,17 @@
-//! The application on one server, with the agent's real rules for its health, and a model of the trial of configuration files.
+//! The application on one server, with the agent's real rules for its health, and a model of the test of configuration files.
 
 use super::site;
 use crate::models::view::{Told, View};
+use stead_proto::features::configuration::ConfigurationSeen;
+use stead_proto::features::configuration::spec::Tree;
 use stead_proto::health::{Advice, Health, Probed, Verdict};
-use stead_proto::mesh::{Event, UpkeepEvent};
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::report::ServiceSeen;
-use stead_proto::report::upkeep::ConfigurationSeen;
 use stead_proto::service::{ASK_EVERY, TIMEOUT_MS};
-use stead_proto::site::configuration::Tree;
 
 const START_MS: u64 = 5_000;
-/// As in the agent: a trial passes after the first time, and fails after the second.
-const TRIAL_MS: [u64; 2] = [6_000, 15_000];
+/// As in the agent: a test passes after the first time, and fails after the second.
+const TEST_MS: [u64; 2] = [6_000, 15_000];
 
 type Digest = [u8; 32];
 
@@ -28,7 +28,7 @@ pub(super) struct Application {
     /// The version of the files with which it works, and the installed one.
     right: Digest,
     installed: Option<Digest>,
-    trial_since_ms: Option<u64>,
+    test_since_ms: Option<u64>,
     result: Told<ConfigurationSeen>,
 }
 
@@ -43,7 +43,7 @@ impl Application {
             times_out_at_ms: None,
             right: right.digest,
             installed: None,
-            trial_since_ms: None,
+            test_since_ms: None,
             result: Told::nothing(),
         }
     }
@@ -52,7 +52,7 @@ impl Application {
     pub(super) fn restart(&mut self, now_ms: u64) {
         (self.health, self.up_at_ms, self.is_hung) =
             (Health::new(&site::service()), now_ms + START_MS, false);
-        (self.told, self.result, self.trial_since_ms) = (Told::nothing(), Told::nothing(), None);
+        (self.told, self.result, self.test_since_ms) = (Told::nothing(), Told::nothing(), None);
     }
 
     pub(super) fn answers(&self, now_ms: u64) -> bool {
@@ -76,7 +76,7 @@ impl Application {
             self.told.news(seen).map(|seen| Event::Service { name: view.name.clone(), seen: Some(seen) }),
         );
         if let Some(seen) = self.install(view).and_then(|seen| self.result.news(seen)) {
-            events.push(Event::Upkeep(UpkeepEvent::Configuration([(view.name.clone(), seen)].into()).into()));
+            events.push(Event::Observed(Observation::Configuration([(view.name.clone(), seen)].into())));
         }
     }
 
@@ -112,7 +112,7 @@ impl Application {
         self.installed = Some(digest);
         let mut problem = None;
         if rollout.trying == Some(me) {
-            let ([passes, fails], since_ms) = (TRIAL_MS, *self.trial_since_ms.get_or_insert(now.unix_ms));
+            let ([passes, fails], since_ms) = (TEST_MS, *self.test_since_ms.get_or_insert(now.unix_ms));
             let is_healthy = self.health.verdict(now.at).is_healthy();
             if now.unix_ms - since_ms < if is_healthy { passes } else { fails } {
                 return None;
@@ -121,7 +121,7 @@ impl Application {
                 (self.installed, problem) = (Some(rollout.stable.digest), Some("service web fails".into()));
             }
         }
-        self.trial_since_ms = None;
+        self.test_since_ms = None;
         Some(ConfigurationSeen { digest, problem })
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::models::view::{Told, View};
 use crate::rng::Rng;
-use stead_proto::certificates::renewal::{Backoff, DAY_S, Period, Rank, condition, renews_at_s};
-use stead_proto::mesh::Event;
-use stead_proto::report::certificates::CertificateSeen;
+use stead_proto::features::certificates::renewal::{Backoff, DAY_S, Period, Rank, condition, renews_at_s};
+use stead_proto::features::certificates::seen::CertificateSeen;
+use stead_proto::mesh::{Event, Observation};
 
 const LIFETIME_S: u64 = 45 * DAY_S;
 /// At the start of a run. It is due within five days, and would expire before the operator is back.
@@ -41,12 +41,16 @@ impl Certificate {
     }
 
     pub(super) fn is_valid(&self, now_ms: u64) -> bool {
-        self.lifetime.is_some_and(|it| now_ms / 1_000 < it.until_s)
+        self.lifetime.is_some_and(|lifetime| now_ms / 1_000 < lifetime.until_s)
     }
 
     /// When an order begins or ends, or the certificate expires.
     pub(super) fn deadlines_ms(&self) -> impl Iterator<Item = u64> {
-        self.lifetime.map(|it| it.until_s).into_iter().chain([self.due_s]).map(|at_s| at_s * 1_000)
+        self.lifetime
+            .map(|lifetime| lifetime.until_s)
+            .into_iter()
+            .chain([self.due_s])
+            .map(|at_s| at_s * 1_000)
     }
 
     pub(super) fn step(&mut self, view: &View<'_>, events: &mut Vec<Event>) {
@@ -63,18 +67,23 @@ impl Certificate {
                 self.backoff = self.backoff.failed(now_s, 0);
             }
         }
-        let renews_s = self.lifetime.map_or(0, |it| renews_at_s(it, None, rank)).max(self.backoff.until_s());
+        let renews_s =
+            self.lifetime.map_or(0, |lifetime| renews_at_s(lifetime, None, rank)).max(self.backoff.until_s());
         self.is_ordered = now_s >= renews_s;
         self.due_s = if self.is_ordered { now_s + ORDER_S } else { renews_s };
         let seen = CertificateSeen {
             name: view.name.clone(),
             condition: condition(self.lifetime, self.backoff.failures, now_s),
-            expires_unix_s: self.lifetime.map(|it| it.until_s),
+            expires_unix_s: self.lifetime.map(|lifetime| lifetime.until_s),
             renews_unix_s: Some(renews_s),
             error: (self.backoff.failures > 0).then(|| "the order failed".into()),
             revocation_error: None,
         };
-        events.extend(self.told.news(seen).map(|seen| Event::Certificate { seen: seen.into(), claim: None }));
+        events.extend(
+            self.told
+                .news(seen)
+                .map(|seen| Event::Observed(Observation::Certificate { seen: seen.into(), claim: None })),
+        );
     }
 }
 

@@ -14,7 +14,7 @@ const LEAK_MS: [u64; 2] = [24 * HOUR_MS, 48 * HOUR_MS];
 impl Run {
     pub(super) fn inject(&mut self) {
         let now_ms = self.now_ms();
-        if let Some(strike) = self.strikes.pop_if(|it| self.left_at_ms + it.at_ms <= now_ms) {
+        if let Some(strike) = self.strikes.pop_if(|strike| self.left_at_ms + strike.at_ms <= now_ms) {
             let Some(victim) = self.strike(strike) else { return self.strikes.push(strike) };
             self.world.checker.log_step(|| format!("FAULT {:?} ({victim})", strike.fault));
             self.outcome.faults.push((strike.at_ms, strike.fault, victim, 0));

@@ -103,9 +103,9 @@ impl Summary {
             runs: outcomes.len(),
             worst_percent: *percents.first()?,
             median_percent: *percents.get((percents.len() - 1) / 2)?,
-            writes: outcomes.iter().map(|it| it.writes).sum(),
-            writes_lost: outcomes.iter().map(|it| it.writes_lost).sum(),
-            violations: outcomes.iter().filter(|it| it.violation.is_some()).count(),
+            writes: outcomes.iter().map(|outcome| outcome.writes).sum(),
+            writes_lost: outcomes.iter().map(|outcome| outcome.writes_lost).sum(),
+            violations: outcomes.iter().filter(|outcome| outcome.violation.is_some()).count(),
         })
     }
 

@@ -5,12 +5,11 @@ use crate::mesh::fixtures::key;
 use crate::models::view::Told;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
-use stead_proto::mesh::{Event, UpkeepEvent};
-use stead_proto::report::upkeep::RebuildSeen;
+use stead_proto::features::rebuild::spec::ServerSource;
+use stead_proto::features::rebuild::{RebuildSeen, RebuildStage};
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::Member;
-use stead_proto::site::rebuild::ServerSource;
 use stead_proto::state::State;
-use stead_proto::upkeep::RebuildStage;
 
 /// From the request until `stead join`, with the installation of the application.
 const BOOT_MS: [u64; 2] = [2 * MINUTE_MS, 8 * MINUTE_MS];
@@ -58,13 +57,16 @@ impl Providers {
 
     /// When a machine joins, or the builder finds its provider back.
     pub(super) fn deadlines_ms(&self) -> impl Iterator<Item = u64> {
-        self.booting.iter().map(|it| it.joins_at_ms).chain(self.down.is_none().then_some(self.retry_at_ms))
+        self.booting
+            .iter()
+            .map(|machine| machine.joins_at_ms)
+            .chain(self.down.is_none().then_some(self.retry_at_ms))
     }
 
     /// The builder's step, with its state.
     pub(super) fn build(&mut self, state: &State, now_ms: u64) -> Option<Event> {
         let seen = self.advance(state, now_ms);
-        self.told.news(seen).map(|seen| Event::Upkeep(UpkeepEvent::Rebuild(seen).into()))
+        self.told.news(seen).map(|seen| Event::Observed(Observation::Rebuild(seen)))
     }
 
     fn advance(&mut self, state: &State, now_ms: u64) -> Option<RebuildSeen> {
@@ -76,7 +78,10 @@ impl Providers {
         if rebuild.stage == RebuildStage::Ordered {
             return before.or_else(|| Some(RebuildSeen { ticket: Some(key(ticket).public()), ..seen }));
         }
-        if before.as_ref().is_some_and(|it| it.is_done || it.problem.is_some() && now_ms < self.retry_at_ms) {
+        if before
+            .as_ref()
+            .is_some_and(|seen| seen.is_done || seen.problem.is_some() && now_ms < self.retry_at_ms)
+        {
             return before;
         }
         let ServerSource::Provider(template) = state.site.rebuild.as_ref()?.source_for(&rebuild.old.name)

@@ -8,12 +8,11 @@ use super::site::WITNESS;
 use crate::cores::host::Host;
 use crate::lease_search::host::{Clock, draw_rate};
 use crate::mesh::fixtures::{key, member};
+use stead_proto::features::rebuild::{RebuildSeen, RebuildStage};
 use stead_proto::id::NodeId;
-use stead_proto::mesh::{Event, UpkeepEvent};
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
-use stead_proto::report::upkeep::RebuildSeen;
 use stead_proto::roster::Member;
-use stead_proto::upkeep::RebuildStage;
 
 impl Run {
     pub(super) fn step_providers(&mut self, now_ms: u64) {
@@ -27,7 +26,7 @@ impl Run {
             if let RebuildStage::Joined(new) = rebuild.stage {
                 let has_secrets =
                     RebuildSeen { epoch: rebuild.epoch, ticket: None, is_done: true, problem: None };
-                self.world.handle(new, Event::Upkeep(UpkeepEvent::Rebuild(Some(has_secrets)).into()));
+                self.world.handle(new, Event::Observed(Observation::Rebuild(Some(has_secrets))));
             }
         }
     }
@@ -35,14 +34,16 @@ impl Run {
     /// Lets a machine join that has booted. Switches off those that are fenced, or that no agent talks to any more.
     fn join(&mut self, now_ms: u64) {
         let state = self.world.state.clone();
-        let is_fenced = |node: &NodeId| state.fences.get(node).is_some_and(|it| it.outcome.is_some());
+        let is_fenced =
+            |node: &NodeId| state.fences.get(node).is_some_and(|fencing| fencing.outcome.is_some());
         if let Some(node) =
             self.servers.keys().copied().find(|node| is_fenced(node) || !state.members.contains_key(node))
         {
             self.discard(node);
         }
-        let is_ready =
-            |it: &Machine| it.joins_at_ms <= now_ms && self.providers.down.as_ref() != Some(&it.provider);
+        let is_ready = |machine: &Machine| {
+            machine.joins_at_ms <= now_ms && self.providers.down.as_ref() != Some(&machine.provider)
+        };
         let Some(at) = self.providers.booting.iter().position(is_ready) else { return };
         let (machine, node) = (self.providers.booting.remove(at), NodeId(state.node_id_max.0 + 1));
         let new = Member { name: machine.replaces.name.clone(), role: machine.replaces.role, ..member(node) };

@@ -16,11 +16,11 @@ use crate::models::database::Log;
 use crate::models::dns::Zone;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_proto::certificates::renewal::DAY_S;
 use stead_proto::codec::versions::MeshVersion;
+use stead_proto::features::certificates::renewal::DAY_S;
+use stead_proto::features::rebuild::RebuildStage;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
-use stead_proto::upkeep::RebuildStage;
 
 pub(super) const MS: u64 = 1_000_000;
 /// Longer than the cores' timers that follow a change, except those for a silent server.
@@ -97,7 +97,8 @@ impl Run {
         }
         self.last.1 = Some((Cause::NoHolder, ALL_PPM));
         self.count(end_ms.saturating_sub(self.now_ms()));
-        let done = self.world.state.rebuilds.iter().filter(|it| matches!(it.stage, RebuildStage::Done(_)));
+        let done =
+            self.world.state.rebuilds.iter().filter(|rebuild| matches!(rebuild.stage, RebuildStage::Done(_)));
         Outcome {
             rebuilds: done.fold(0, |count, _| count + 1),
             simulated_ms: self.world.now / MS,
@@ -115,7 +116,7 @@ impl Run {
         self.until(|run| run.push(RIGHT));
         self.until(|run| {
             let record = run.world.state.databases.get(&run.name);
-            record.is_some_and(|it| it.synced.len() + 1 == SERVERS.len()) && run.last.1.is_none()
+            record.is_some_and(|record| record.synced.len() + 1 == SERVERS.len()) && run.last.1.is_none()
         });
         self.until(|run| run.world.commit_order(operator(), Act::Away(Some(run.now_ms() + ABSENCE_MS))));
     }

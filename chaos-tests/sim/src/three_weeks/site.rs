@@ -8,17 +8,17 @@ use crate::releases::Releases;
 use crate::rng::Rng;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_proto::forward::Forward;
+use stead_proto::features::certificates::spec::{CertificateSpec, LETS_ENCRYPT};
+use stead_proto::features::configuration::spec::{ConfigurationSpec, File, Origin, Tree};
+use stead_proto::features::database::spec::Alone;
+use stead_proto::features::fence::spec::FencePolicy;
+use stead_proto::features::forwarding::Forward;
+use stead_proto::features::rebuild::spec::{Account, RebuildPolicy, ServerSource, ServerTemplate};
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::Role;
 use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::Site;
-use stead_proto::site::certificate::{CertificateSpec, LETS_ENCRYPT};
-use stead_proto::site::configuration::{ConfigurationSpec, File, Origin, Tree};
-use stead_proto::site::database::Alone;
-use stead_proto::site::fence::FencePolicy;
-use stead_proto::site::rebuild::{Account, RebuildPolicy, ServerSource, ServerTemplate};
 
 /// Those of the nodes, in their order.
 pub(super) const PROVIDERS: [&str; 4] = ["hetzner", "digitalocean", "vultr", "another"];
@@ -48,7 +48,11 @@ pub(super) fn plan(rng: &mut Rng) -> Plan {
 /// Its site is empty, because a new mesh has the first version.
 pub(super) fn genesis(plan: &Plan) -> Genesis {
     let mut genesis = Genesis { site: Site::default(), ..fixtures::genesis(plan) };
-    genesis.members.iter_mut().filter(|it| it.id == WITNESS).for_each(|it| it.role = Role::Witness);
+    genesis
+        .members
+        .iter_mut()
+        .filter(|member| member.id == WITNESS)
+        .for_each(|witness| witness.role = Role::Witness);
     genesis
 }
 

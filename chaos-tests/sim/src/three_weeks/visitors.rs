@@ -46,8 +46,8 @@ fn leads(world: &World, at: IpAddr, holder: NodeId) -> bool {
     let table = |node| Some(&world.hosts.get(&node)?.agent.as_ref()?.decided.forwarding.table);
     world.hosts.values().find(|host| host.home == at).is_some_and(|entry| {
         let sends = table(entry.id)
-            .and_then(|it| it.routes.values().next())
-            .is_some_and(|it| it.weights.contains_key(&holder));
-        entry.id == holder || sends && table(holder).is_some_and(|it| it.peers.contains_key(&entry.id))
+            .and_then(|table| table.routes.values().next())
+            .is_some_and(|route| route.weights.contains_key(&holder));
+        entry.id == holder || sends && table(holder).is_some_and(|table| table.peers.contains_key(&entry.id))
     })
 }

@@ -36,7 +36,8 @@ impl SecondMachine {
         machine: Machine,
         mut host: Host,
         first: SimDisk,
-        (net, checker): (Net, Checker),
+        net: Net,
+        checker: Checker,
     ) -> Self {
         let took_part = Arc::new(AtomicBool::new(false));
         let onlooker = JoinObserver { machine: machine.id, checker, first, took_part: took_part.clone() };

@@ -1,7 +1,7 @@
 //! True time, which no node can see, and the clocks that they see instead.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use stead_node::clock::Clock;
+use stead_node::base::clock::Clock;
 use stead_proto::time::Instant;
 use stead_sim::lease_search::host::Clock as Rate;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_node::agent::AgentError;
 use stead_node::agent::simulated::{Agent, Host};
-use stead_node::clock::Clock as _;
+use stead_node::base::clock::Clock as _;
 use stead_node::consensus::{Compaction, Timing};
 use stead_node::storage::{SimDisk, Space};
 use stead_proto::genesis::Genesis;
@@ -208,7 +208,7 @@ impl World {
         let Some(machine) = self.machines.get(&id) else { return };
         let (host, disk) = (self.host(id, machine, rng.bits()), machine.disk.clone());
         let (net, checker, views) = (self.net.clone(), self.checker.clone(), self.views.clone());
-        self.lives.insert(id, tokio::spawn(live((id, life), host, disk, net, checker, views)));
+        self.lives.insert(id, tokio::spawn(live(id, life, host, disk, net, checker, views)));
     }
 
     /// The environment of a node's agent on this machine.
@@ -255,7 +255,7 @@ impl World {
             self.lose_power(id, rng)?;
         }
         let host = self.host(id, &machine, rng.bits());
-        let second = SecondMachine::start(machine, host, disk, (self.net.clone(), self.checker.clone()));
+        let second = SecondMachine::start(machine, host, disk, self.net.clone(), self.checker.clone());
         self.second = Some((id, second));
         Ok(true)
     }
@@ -266,10 +266,9 @@ impl World {
     /// As [`World::lose_power`].
     pub fn keep_one(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
         let Some((_, mut second)) = self.second.take_if(|(of, _)| *of == id) else { return Ok(()) };
-        let (is_old, is_rejoining) = self
-            .machines
-            .get(&id)
-            .map_or((false, false), |it| (it.disk.is_corrupt_or_outdated(), it.disk.is_rejoining()));
+        let (is_old, is_rejoining) = self.machines.get(&id).map_or((false, false), |machine| {
+            (machine.disk.is_corrupt_or_outdated(), machine.disk.is_rejoining())
+        });
         let took_part = second.stop(&self.net) && is_old;
         self.checker.copy_ended(id);
         if is_rejoining {
@@ -316,7 +315,7 @@ impl World {
     /// # Errors
     /// If a server's directory cannot be created or emptied.
     pub fn supervise(&mut self, rng: &mut Rng) -> std::io::Result<()> {
-        if let Some(hostile) = self.hostile.filter(|it| self.views.isolate(*it)) {
+        if let Some(hostile) = self.hostile.filter(|node| self.views.isolate(*node)) {
             self.hostile = None;
             self.lose(hostile, rng)?;
         }
@@ -372,7 +371,8 @@ impl World {
 
 /// Runs one agent until it is killed. Exiting with an intact disk is a violation.
 async fn live(
-    (id, life): (NodeId, u64),
+    id: NodeId,
+    life: u64,
     host: Host,
     disk: SimDisk,
     net: Net,

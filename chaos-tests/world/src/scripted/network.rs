@@ -63,7 +63,7 @@ impl World {
         let is_withheld = self.net.asks_only.get(&from).is_some_and(|asked| !asked.contains(&to))
             && matches!(Message::decode(&bytes), Ok(Message::Lease(_, lease::Message::Ask { .. })));
         if !self.net.deaf.contains(&to) && !is_ignored && !is_withheld {
-            self.transmit((from, to), bytes.len(), Event::Datagram { from, bytes });
+            self.transmit(from, to, bytes.len(), Event::Datagram { from, bytes });
         }
     }
 
@@ -77,18 +77,18 @@ impl World {
         let at = Some(self.net.elsewhere.get(&from).copied().unwrap_or(home(from)));
         for (place, to) in self.others(from).into_iter().enumerate() {
             let bytes = conflicting.as_ref().filter(|_| place % 2 == 0).unwrap_or(&bytes).clone();
-            self.transmit((from, to), bytes.len(), Event::Report { from, at, bytes });
+            self.transmit(from, to, bytes.len(), Event::Report { from, at, bytes });
         }
     }
 
     pub(super) fn send_evidence(&mut self, from: NodeId, bytes: &[u8]) {
         self.net.forwarded += 1;
         for to in self.others(from) {
-            self.transmit((from, to), bytes.len(), Event::Report { from, at: None, bytes: bytes.to_vec() });
+            self.transmit(from, to, bytes.len(), Event::Report { from, at: None, bytes: bytes.to_vec() });
         }
     }
 
-    fn transmit(&mut self, (from, to): (NodeId, NodeId), bytes: usize, event: Event) {
+    fn transmit(&mut self, from: NodeId, to: NodeId, bytes: usize, event: Event) {
         if !self.net.cut.contains(&(from, to)) {
             self.net.messages += 1;
             self.net.bytes += bytes;

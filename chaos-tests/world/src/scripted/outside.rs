@@ -4,13 +4,11 @@ use super::World;
 use crate::fixtures::home;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use stead_proto::fence::FenceOrder;
-use stead_proto::host::access::LoginResult;
+use stead_proto::features::access::{AccessCheck, AccessResult, LoginResult};
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::notify::Notification;
 use stead_proto::id::NodeId;
-use stead_proto::notify::Notification;
-use stead_proto::outside::{
-    AccessCheck, AccessResult, ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh,
-};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::time::Instant;
 
 #[derive(Default)]
@@ -40,7 +38,7 @@ pub struct Outside {
     pub fence_fails: BTreeSet<NodeId>,
     pub fence_hangs: BTreeSet<NodeId>,
     /// The value of the tiebreaker record.
-    pub ticket: Option<String>,
+    pub ballot: Option<String>,
     /// How often that has changed.
     pub swaps: usize,
     pub without_dns: BTreeSet<NodeId>,

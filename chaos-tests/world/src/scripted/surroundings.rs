@@ -6,14 +6,15 @@ use crate::server::Server;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use stead_proto::command::Command;
-use stead_proto::fence::FenceOrder;
+use stead_proto::features::access::AccessCheck;
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::notify::Notification;
 use stead_proto::history::HistorySample;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::Swap;
 use stead_proto::memory::Memory;
 use stead_proto::mesh::Event;
-use stead_proto::notify::Notification;
-use stead_proto::outside::{AccessCheck, ExternalCheck};
+use stead_proto::outside::ExternalCheck;
 use stead_proto::plan::Epoch;
 use stead_proto::time::{Instant, Span};
 
@@ -64,12 +65,12 @@ impl Surroundings for World {
         self.publish();
     }
 
-    fn propose(&mut self, node: NodeId, ticket: u64, command: Box<Command>) {
+    fn propose(&mut self, node: NodeId, proposal: u64, command: Box<Command>) {
         let done = self.leader == Some(node) && self.majority_follows() && !self.censors.contains(&node);
         if done {
             self.commit(&command);
         }
-        self.push(self.now.after(HOP), node, Event::Proposed { ticket, done });
+        self.push(self.now.after(HOP), node, Event::Proposed { proposal, done });
     }
 
     fn set_membership(&mut self, _: NodeId, _: BTreeSet<NodeId>, _: BTreeSet<NodeId>) {
@@ -116,9 +117,9 @@ impl Surroundings for World {
         if self.outside.without_dns.contains(&node) {
             return;
         }
-        let before = self.outside.ticket.clone();
-        let result = swap.apply(&mut self.outside.ticket);
-        self.outside.swaps += usize::from(self.outside.ticket != before);
+        let before = self.outside.ballot.clone();
+        let result = swap.apply(&mut self.outside.ballot);
+        self.outside.swaps += usize::from(self.outside.ballot != before);
         self.push(self.now.after(SWAP_TAKES), node, Event::Swapped { swap, result });
     }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_node::transport::{AdminClient, ClientError};
 use stead_proto::admin::{Answer, Request};
 use stead_proto::codec::{self, CodecError};

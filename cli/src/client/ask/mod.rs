@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::id::{ClusterId, Name, NodeId};
 use stead_proto::roster::Member;
@@ -43,7 +43,8 @@ pub async fn query_all(access: &MeshAccess, deadline: Duration) -> Answers {
         MeshAccess::Network { context, operator } => over_network(context, operator, direct, end).await,
         MeshAccess::Socket(path) => over_socket(path, direct).await,
     };
-    let silent: Vec<NodeId> = answers.iter().filter(|(_, h)| h.answer.is_err()).map(|(id, _)| *id).collect();
+    let silent: Vec<NodeId> =
+        answers.iter().filter(|(_, heard)| heard.answer.is_err()).map(|(id, _)| *id).collect();
     let relay = answers.iter().find(|(_, heard)| heard.answer.is_ok());
     if let Some((relay, name)) = relay.map(|(id, heard)| (*id, heard.name.clone())) {
         through(access, relay, &name, &silent, end, &mut answers).await;
@@ -60,7 +61,8 @@ pub(crate) async fn ask_each(
     request: &Request,
     within: Duration,
 ) -> BTreeMap<NodeId, Answer> {
-    let is_local = |node: &NodeId| answers.get(node).is_some_and(|it| it.via.is_none() && it.answer.is_ok());
+    let is_local =
+        |node: &NodeId| answers.get(node).is_some_and(|heard| heard.via.is_none() && heard.answer.is_ok());
     let mut tasks = JoinSet::new();
     for node in
         nodes.into_iter().filter(|node| matches!(access, MeshAccess::Network { .. }) || is_local(node))
@@ -93,7 +95,7 @@ async fn over_network(
     let mut answers = all_of(context.nodes.clone(), context.cluster, operator, direct).await;
     let known = |id: &NodeId| context.nodes.iter().any(|contact| contact.id == *id);
     let newcomers: Vec<Contact> =
-        roster(&answers).values().filter(|m| !known(&m.id)).map(contact_of).collect();
+        roster(&answers).values().filter(|member| !known(&member.id)).map(contact_of).collect();
     if !newcomers.is_empty() {
         let left = end.duration_since(Instant::now()).mul_f32(0.5);
         answers.extend(all_of(newcomers, context.cluster, operator, left).await);

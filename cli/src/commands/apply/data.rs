@@ -8,10 +8,10 @@ use crate::site_file::SiteFile;
 use crate::words::{list, size, span, terminal_safe};
 use stead_node::dns::Findings;
 use stead_proto::admin::{Answer, Request};
-use stead_proto::database::Survey;
+use stead_proto::features::database::Survey;
+use stead_proto::features::database::spec::Engine;
+use stead_proto::features::files::spec::FilesKind;
 use stead_proto::id::Name;
-use stead_proto::site::database::Engine;
-use stead_proto::site::files::FilesKind;
 use stead_proto::state::State;
 
 /// 100 Mbit/s.

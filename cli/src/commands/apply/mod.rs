@@ -4,10 +4,10 @@ mod data;
 mod servers;
 
 use super::shared::change::{confirm, done, failure, finish, submit};
-use super::shared::firewall_trial;
 use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use crate::features::firewall::trial as firewall_trial;
 use crate::json::Document;
 use crate::output::{Output, note};
 use crate::preflight;
@@ -226,8 +226,10 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {
-    let (newest, by) =
-        (state.site_version, state.site_history.last().map_or("another operator", |v| v.by.as_str()));
+    let (newest, by) = (
+        state.site_version,
+        state.site_history.last().map_or("another operator", |newest| newest.by.as_str()),
+    );
     let refused = format!(
         "refused: your file is based on version {base}, but {by} has applied version {newest} since. Nothing was changed."
     );

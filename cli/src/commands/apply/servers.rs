@@ -6,7 +6,7 @@
 use super::ApplyArgs;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::agrees;
-use crate::commands::shared::servers::checks::{Present, Trials};
+use crate::commands::shared::servers::checks::{DryRuns, Present};
 use crate::commands::shared::servers::supplies::{Packages, Supplies, programs_needed_on};
 use crate::commands::shared::servers::{Reached, destinations};
 use crate::commands::shared::session::Session;
@@ -26,7 +26,7 @@ use stead_proto::state::State;
 #[derive(Default)]
 pub(super) struct Servers {
     hosts: Vec<(Member, Host)>,
-    trials: Trials,
+    dry_runs: DryRuns,
     supplies: Supplies,
     /// About the servers whose files and packages are unknown.
     warnings: Vec<String>,
@@ -41,10 +41,10 @@ impl Servers {
         next: &Site,
     ) -> Self {
         let Some(state) = agreement.state() else { return Self::default() };
-        let mut servers = Self { trials: Trials::of(&Present::of(agreement), next), ..Self::default() };
+        let mut servers = Self { dry_runs: DryRuns::of(&Present::of(agreement), next), ..Self::default() };
         let needs_supplies = needs_more(state, next) || view::unfinished::lacks_supplies(agreement);
         // Applying the same file again is how an operator has secrets copied.
-        if servers.trials.is_empty() && !needs_supplies && state.site != *next {
+        if servers.dry_runs.is_empty() && !needs_supplies && state.site != *next {
             return servers;
         }
         let mut unreached: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -58,7 +58,7 @@ impl Servers {
                 Ok(host) => servers.hosts.push((member.clone(), host)),
                 Err(why) => {
                     if member.role.serves() {
-                        servers.trials.mark_not_checked(&member.name, &why);
+                        servers.dry_runs.mark_not_checked(&member.name, &why);
                     }
                     unreached.entry(why).or_default().push(member.name.as_str());
                 }
@@ -68,7 +68,7 @@ impl Servers {
             format!("Secret files and packages were not checked on {}: {why}.", list(names))
         }));
         let reached = reached(&servers.hosts);
-        servers.trials.run(next, &Vec::from_iter(reached.iter().map(|server| (*server, None)))).await;
+        servers.dry_runs.run(next, &Vec::from_iter(reached.iter().map(|server| (*server, None)))).await;
         match Supplies::survey(next, Some(&args.file), &reached).await {
             Ok(supplies) => servers.supplies = supplies,
             Err(error) => {
@@ -80,12 +80,12 @@ impl Servers {
 
     /// For `--check`.
     pub(super) fn findings(&self) -> Findings {
-        let mut warnings = match self.trials.refuse_harm() {
-            Ok(()) => self.trials.next_steps(),
+        let mut warnings = match self.dry_runs.refuse_harm() {
+            Ok(()) => self.dry_runs.next_steps(),
             Err(refusal) => vec![format!("`stead apply` would refuse this file. {refusal}")],
         };
         warnings.extend(self.not_checked());
-        let mut notes = self.trials.passed();
+        let mut notes = self.dry_runs.passed();
         notes.extend(self.planned().iter().map(|line| format!("Planned on {line}.")));
         Findings { warnings, notes }
     }
@@ -93,9 +93,9 @@ impl Servers {
     /// Prints the results of the health checks. Fails if one would harm the site.
     pub(super) fn judge_checks(&self, args: &ApplyArgs) -> Result<(), Failure> {
         if !args.allow_failing_checks {
-            self.trials.refuse_harm()?;
+            self.dry_runs.refuse_harm()?;
         }
-        self.trials.passed().iter().for_each(|line| note(&format!("stead: {line}")));
+        self.dry_runs.passed().iter().for_each(|line| note(&format!("stead: {line}")));
         self.not_checked().iter().for_each(|line| note(&format!("warning: {line}")));
         Ok(())
     }
@@ -116,14 +116,14 @@ impl Servers {
     }
 
     pub(super) fn print_next_steps(&self) {
-        let steps = [self.supplies.next_steps(), self.trials.next_steps()].concat();
+        let steps = [self.supplies.next_steps(), self.dry_runs.next_steps()].concat();
         if !steps.is_empty() {
             note(&format!("Next steps:\n- {}", steps.join("\n- ")));
         }
     }
 
     fn not_checked(&self) -> Vec<String> {
-        [self.trials.not_checked(), self.warnings.clone()].concat()
+        [self.dry_runs.not_checked(), self.warnings.clone()].concat()
     }
 
     fn planned(&self) -> Vec<String> {

@@ -1,15 +1,21 @@
 //! What runs out with time: disks, tokens, certificates, domains and the fence policy.
 
-use super::{Facts, Finding};
+use super::facts::{Facts, Finding, expiry, group};
+use crate::features::{certificates, fence};
 use crate::words::{day, list, size};
-use std::collections::BTreeMap;
+use stead_proto::features::absence::forecast::{Disk, Reserve};
 use stead_proto::limits::{FREE_BYTES_MIN, FREE_INODES_MIN};
-use stead_proto::report::forecast::{Disk, Reserve};
-use stead_proto::site::certificate::covers;
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
-    [unchecked(facts), disks(facts), secrets(facts), certificates(facts), domains(facts), fence(facts)]
-        .concat()
+    [
+        unchecked(facts),
+        disks(facts),
+        secrets(facts),
+        certificates::away::findings(facts),
+        domains(facts),
+        fence::away::expiries(facts),
+    ]
+    .concat()
 }
 
 /// A server that does not answer at all is a current problem.
@@ -33,7 +39,7 @@ fn disks(facts: &Facts<'_>) -> Vec<Finding> {
     let (mut found, mut unknown) = (Vec::new(), Vec::new());
     for (node, forecast) in &facts.forecasts {
         let node = facts.state.name_of(*node);
-        found.extend(forecast.disks.iter().filter_map(|it| disk(facts, &node, it)));
+        found.extend(forecast.disks.iter().filter_map(|disk| disk_finding(facts, &node, disk)));
         if forecast.disks.iter().any(|disk| disk.bytes.used_per_day.is_none()) {
             unknown.push(node);
         }
@@ -49,7 +55,7 @@ fn disks(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-fn disk(facts: &Facts<'_>, node: &str, Disk { path, bytes, inodes }: &Disk) -> Option<Finding> {
+fn disk_finding(facts: &Facts<'_>, node: &str, Disk { path, bytes, inodes }: &Disk) -> Option<Finding> {
     let finding = |reserve: Reserve, least: u64, amount: fn(u64) -> String, option: &str| {
         let usable = Reserve { free: reserve.free.saturating_sub(least), ..reserve };
         let due = facts.now_unix_ms.saturating_add(if usable.free == 0 { 0 } else { usable.lasts_ms()? });
@@ -66,9 +72,14 @@ fn disk(facts: &Facts<'_>, node: &str, Disk { path, bytes, inodes }: &Disk) -> O
 }
 
 fn secrets(facts: &Facts<'_>) -> Vec<Finding> {
-    let all = facts.forecasts.iter().flat_map(|(node, it)| it.secrets.iter().map(move |file| (*node, file)));
-    let by_file =
-        group(facts, all.map(|(node, it)| (node, (&it.path, it.problem.as_ref(), it.expires_unix_ms))));
+    let all = facts
+        .forecasts
+        .iter()
+        .flat_map(|(node, forecast)| forecast.secrets.iter().map(move |file| (*node, file)));
+    let by_file = group(
+        facts,
+        all.map(|(node, file)| (node, (&file.path, file.problem.as_ref(), file.expires_unix_ms))),
+    );
     let finding = |((path, problem, expires), nodes): ((&String, Option<&String>, Option<u64>), String)| {
         let fix = format!("Copy a valid one to {nodes}: `scp FILE root@SERVER:{path}`.");
         match (problem, expires) {
@@ -90,59 +101,8 @@ fn secrets(facts: &Facts<'_>) -> Vec<Finding> {
     by_file.into_iter().filter_map(finding).collect()
 }
 
-fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
-    let all = facts
-        .forecasts
-        .iter()
-        .flat_map(|(node, it)| it.certificates.iter().map(move |served| (*node, served)));
-    // stead renews its own, unless the application presents another one.
-    let is_renewed = |node, host: &str, at: u64| {
-        let mut seen =
-            facts.agreement.status_of(node).into_iter().flat_map(|status| &status.own.certificates);
-        seen.any(|seen| {
-            let mut names =
-                facts.state.site.certificates.get(&seen.name).into_iter().flat_map(|spec| &spec.names);
-            seen.expires_unix_s == Some(at / 1_000) && names.any(|name| covers(name, host))
-        })
-    };
-    let foreign = all.filter(|(node, it)| {
-        facts.is_too_soon(it.expires_unix_ms) && !is_renewed(*node, &it.host, it.expires_unix_ms)
-    });
-    let finding = |((host, at), nodes): ((&String, u64), String)| {
-        let text = format!(
-            "The certificate for {host} on {nodes} {}, and stead does not renew it.",
-            expiry(facts, at)
-        );
-        let fix = "Renew it there, for example with `certbot renew --force-renewal`, or add [certificate.NAME] to site.toml.";
-        Finding::blocking("certificate", text, fix).due(at)
-    };
-    let mut found: Vec<Finding> =
-        group(facts, foreign.map(|(node, it)| (node, (&it.host, it.expires_unix_ms))))
-            .into_iter()
-            .map(finding)
-            .collect();
-    for (_, status) in facts.statuses() {
-        // One with a `problem` is already a current problem.
-        for seen in status.own.certificates.iter().filter(|seen| seen.problem().is_none()) {
-            let at = seen.expires_unix_s.unwrap_or_default().saturating_mul(1_000);
-            let Some(why) = seen.error.as_ref().filter(|_| facts.is_too_soon(at)) else { continue };
-            let node = facts.state.name_of(status.node);
-            let text = format!(
-                "The certificate {} on {node} {}, and its renewal fails: {why}.",
-                seen.name,
-                expiry(facts, at)
-            );
-            found.push(
-                Finding::blocking("certificate", text, format!("See `journalctl -u stead` on {node}."))
-                    .due(at),
-            );
-        }
-    }
-    found
-}
-
 fn domains(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |(host, registration): (&String, &Result<_, String>)| match registration {
+    let finding = |(host, registration): (&String, &Result<_, stead_node::rdap::Error>)| match registration {
         Ok(stead_node::rdap::Registration { domain, expires_unix_ms: at }) => {
             facts.is_too_soon(*at).then(|| {
                 let text = format!("The domain {domain} {}.", expiry(facts, *at));
@@ -161,37 +121,4 @@ fn domains(facts: &Facts<'_>) -> Vec<Finding> {
         )),
     };
     facts.registrations.iter().filter_map(finding).collect()
-}
-
-fn fence(facts: &Facts<'_>) -> Vec<Finding> {
-    let expired = facts
-        .state
-        .site
-        .fence
-        .iter()
-        .filter(|policy| policy.until_unix_ms < facts.until.unix_ms && !facts.is_started);
-    let finding = |at: u64| {
-        let text = format!("The permission to fence {}.", expiry(facts, at));
-        Finding::blocking(
-            "fence",
-            text,
-            format!("Prolong it with `stead away {} --start`.", facts.until.typed),
-        )
-        .due(at)
-    };
-    expired.map(|policy| finding(policy.until_unix_ms)).collect()
-}
-
-fn expiry(facts: &Facts<'_>, unix_ms: u64) -> String {
-    format!("{} on {}", if unix_ms > facts.now_unix_ms { "expires" } else { "expired" }, day(unix_ms))
-}
-
-/// Each distinct item, with the list of the servers that have it.
-fn group<T: Ord>(
-    facts: &Facts<'_>,
-    items: impl Iterator<Item = (stead_proto::id::NodeId, T)>,
-) -> Vec<(T, String)> {
-    let mut groups: BTreeMap<T, Vec<String>> = BTreeMap::new();
-    items.for_each(|(node, item)| groups.entry(item).or_default().push(facts.state.name_of(node)));
-    groups.into_iter().map(|(item, nodes)| (item, list(&nodes))).collect()
 }

@@ -3,6 +3,7 @@
 //! **Invariant.** The answer is yes only if every server was checked.
 
 mod expiries;
+pub(crate) mod facts;
 mod preparation;
 #[cfg(test)]
 mod tests;
@@ -16,25 +17,21 @@ use crate::exit::{Exit, Failure};
 use crate::json::Document;
 use crate::progress;
 use crate::render::{Paint, tone};
-use crate::words::{day, now_unix_ms, terminal_safe};
+use crate::words::{day, now_unix_ms};
 use clap::Args;
+use facts::{Facts, Finding, Until};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 use stead_node::rdap::{self, Registration};
-use stead_proto::admin::{Answer, Request, Status};
-use stead_proto::host::Inspection;
-use stead_proto::id::NodeId;
+use stead_proto::admin::{Answer, Request};
 use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
 use stead_proto::order::Act;
-use stead_proto::report::forecast::Forecast;
 use stead_proto::state::State;
 
 /// Servers ask their providers.
 const FORECAST_WITHIN: Duration = Duration::from_secs(20);
-/// Nobody repairs a server on the day of his return.
-const MARGIN_MS: u64 = 2 * DAY_MS;
 
 /// Check whether the site can run without you for some time
 #[derive(Debug, Args)]
@@ -65,12 +62,6 @@ pub(super) struct AwayArgs {
     rdap: String,
 }
 
-#[derive(Clone, Debug)]
-struct Until {
-    unix_ms: u64,
-    typed: String,
-}
-
 fn until(text: &str) -> Result<Until, String> {
     let (now, typed) = (now_unix_ms(), text.trim().to_ascii_lowercase());
     let end_of_day = crate::words::midnight(&typed).map(|midnight| midnight + DAY_MS - 1);
@@ -96,60 +87,6 @@ struct Away {
 
 impl Document for Away {
     const KIND: &'static str = "away";
-}
-
-/// One thing that could need the operator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Finding {
-    /// The kind of check, such as `disk` or `certificate`.
-    check: &'static str,
-    /// Whether it makes the answer no.
-    blocks: bool,
-    /// When it happens; `null` for a risk without a date.
-    due_unix_ms: Option<u64>,
-    text: String,
-    /// What to do.
-    fix: String,
-}
-
-/// Everything that the checks read.
-struct Facts<'a> {
-    agreement: &'a Agreement<'a>,
-    state: &'a State,
-    forecasts: BTreeMap<NodeId, Forecast>,
-    inspections: BTreeMap<NodeId, Inspection>,
-    /// By host name.
-    registrations: BTreeMap<String, Result<Registration, String>>,
-    now_unix_ms: u64,
-    until: &'a Until,
-    is_started: bool,
-}
-
-impl Finding {
-    fn blocking(check: &'static str, text: impl AsRef<str>, fix: impl AsRef<str>) -> Self {
-        let [text, fix] = [text.as_ref(), fix.as_ref()].map(terminal_safe);
-        Self { check, blocks: true, due_unix_ms: None, text, fix }
-    }
-
-    fn advice(check: &'static str, text: impl AsRef<str>, fix: impl AsRef<str>) -> Self {
-        Self { blocks: false, ..Self::blocking(check, text, fix) }
-    }
-
-    fn due(self, unix_ms: u64) -> Self {
-        Self { due_unix_ms: Some(unix_ms), ..self }
-    }
-}
-
-impl Facts<'_> {
-    /// The answers of the nodes that are not isolated.
-    fn statuses(&self) -> impl Iterator<Item = (NodeId, &Status)> {
-        self.state.trusted().filter_map(|node| Some((node, self.agreement.status_of(node)?)))
-    }
-
-    /// Whether something at this time needs the operator before he can act.
-    fn is_too_soon(&self, unix_ms: u64) -> bool {
-        unix_ms <= self.until.unix_ms + MARGIN_MS
-    }
 }
 
 pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Failure> {
@@ -191,16 +128,20 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
             || state
                 .absence
                 .as_ref()
-                .is_some_and(|it| it.until_unix_ms.saturating_add(DAY_MS / 2) >= until.unix_ms),
+                .is_some_and(|absence| absence.until_unix_ms.saturating_add(DAY_MS / 2) >= until.unix_ms),
     });
     session.output.document(&away, |away| render(away, session.output.paint))?;
     Ok(if away.ready { Exit::Ok } else { Exit::Degraded })
 }
 
-async fn registrations(state: &State, registries: &str) -> BTreeMap<String, Result<Registration, String>> {
+async fn registrations(
+    state: &State,
+    registries: &str,
+) -> BTreeMap<String, Result<Registration, rdap::Error>> {
     let hosts = state.site.endpoints.values().filter_map(|spec| spec.host.clone());
-    let names: BTreeSet<String> =
-        hosts.chain(state.site.certificates.values().map(|it| it.dns.zone.clone())).collect();
+    let names: BTreeSet<String> = hosts
+        .chain(state.site.certificates.values().map(|certificate| certificate.dns.zone.clone()))
+        .collect();
     let asked =
         names.into_iter().filter(|name| registries != "off" && name.parse::<std::net::IpAddr>().is_err());
     let ask = |name: String| {
@@ -212,18 +153,18 @@ async fn registrations(state: &State, registries: &str) -> BTreeMap<String, Resu
 
 fn judge(facts: &Facts<'_>) -> Away {
     let mut findings = [preparation::findings(facts), expiries::findings(facts)].concat();
-    findings.sort_by_key(|it| (!it.blocks, it.due_unix_ms.unwrap_or(u64::MAX)));
+    findings.sort_by_key(|finding| (!finding.blocks, finding.due_unix_ms.unwrap_or(u64::MAX)));
     findings.dedup();
-    let ready = findings.iter().all(|it| !it.blocks);
+    let ready = findings.iter().all(|finding| !finding.blocks);
     Away { ready, until_unix_ms: facts.until.unix_ms, started: facts.is_started, findings }
 }
 
 fn render(away: &Away, paint: Paint) -> String {
-    let (blocking, advice): (Vec<_>, Vec<_>) = away.findings.iter().partition(|it| it.blocks);
+    let (blocking, advice): (Vec<_>, Vec<_>) = away.findings.iter().partition(|finding| finding.blocks);
     let mut text = String::new();
     for (heading, findings) in [("Fix before you leave", &blocking), ("Worth doing", &advice)] {
         if !findings.is_empty() {
-            let line = |it: &&Finding| format!("- {}\n    {}\n", it.text, it.fix);
+            let line = |finding: &&Finding| format!("- {}\n    {}\n", finding.text, finding.fix);
             let _ = writeln!(text, "{heading}:\n{}", String::from_iter(findings.iter().map(line)));
         }
     }

@@ -1,10 +1,10 @@
 //! What is wrong now, and what is missing for the failures that three weeks usually bring.
 
-use super::{Facts, Finding};
+use super::facts::{APPLY, Facts, Finding};
 use crate::commands::drill::has_worked;
-use crate::commands::shared::inspections::exposed;
+use crate::features::{access, backup, fence, firewall, notify, rebuild};
 use crate::view;
-use crate::words::{day, list};
+use crate::words::day;
 use std::collections::BTreeMap;
 use stead_proto::id::Name;
 use stead_proto::incident::{Incident, IncidentKind};
@@ -14,12 +14,21 @@ use stead_proto::roster::{OperatorRole, Standing};
 use stead_proto::what_if::SimulatedMesh;
 
 const DRILL_AGE_MS_MAX: u64 = 90 * DAY_MS;
-/// The slowest schedule proves a backup once a week.
-const PROOF_AGE_MS_MAX: u64 = 8 * DAY_MS;
-const APPLY: &str = "to site.toml, then run `stead apply site.toml`";
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
-    let checks = [current, servers, failover, backups, services, ports, people, automation];
+    let checks = [
+        current,
+        servers,
+        failover,
+        backup::away::findings,
+        services,
+        access::away::findings,
+        firewall::away::findings,
+        operators,
+        notify::away::findings,
+        fence::away::findings,
+        rebuild::away::findings,
+    ];
     checks.iter().flat_map(|check| check(facts)).collect()
 }
 
@@ -39,7 +48,7 @@ fn servers(facts: &Facts<'_>) -> Vec<Finding> {
         let mut mesh = SimulatedMesh::of(state, up.clone());
         mesh.lose(&[**node].into());
         let then = mesh.outlook();
-        !then.endpoints.values().all(|it| it.is_some_and(|server| server.ready))
+        !then.endpoints.values().all(|endpoint| endpoint.is_some_and(|server| server.ready))
             || then.databases.values().any(Option::is_none)
     };
     let needed = Vec::from_iter(up.keys().filter(is_needed).map(|node| state.name_of(*node)));
@@ -74,7 +83,7 @@ fn failover(facts: &Facts<'_>) -> Vec<Finding> {
         }
     };
     let finding = |name: &Name| {
-        let text = match facts.state.incidents.iter().filter_map(|it| result(name, it)).max() {
+        let text = match facts.state.incidents.iter().filter_map(|incident| result(name, incident)).max() {
             None => format!("The failover of {name} was never tested."),
             Some((at, false)) => format!("The drill of {name} on {} did not succeed.", day(at)),
             Some((at, true)) if at.saturating_add(DRILL_AGE_MS_MAX) < facts.now_unix_ms => {
@@ -85,27 +94,6 @@ fn failover(facts: &Facts<'_>) -> Vec<Finding> {
         Some(Finding::blocking("failover", text, format!("Run `stead drill {name}`.")))
     };
     facts.state.site.endpoints.keys().filter_map(finding).collect()
-}
-
-fn backups(facts: &Facts<'_>) -> Vec<Finding> {
-    let site = &facts.state.site;
-    let data = site.databases.keys().chain(site.files.keys());
-    let missing = data.filter(|name| site.backups.values().all(|spec| spec.of != **name)).map(|name| {
-        let text = format!("{name} has no backup. Its copies do not help against a deletion or an intruder.");
-        Finding::blocking("backup", text, format!("Add [backup.{name}] {APPLY}."))
-    });
-    let unproven = site.backups.keys().filter_map(|name| {
-        let reports = facts.statuses().map(|(_, status)| status);
-        let text = match reports.filter_map(|status| status.own.backups.get(name)?.proven_unix_ms).max() {
-            None => format!("The backup {name} was never restored."),
-            Some(at) if at.saturating_add(PROOF_AGE_MS_MAX) < facts.now_unix_ms => {
-                format!("The backup {name} was last restored on {}.", day(at))
-            }
-            Some(_) => return None,
-        };
-        Some(Finding::blocking("restore", text, format!("Run `stead backup run {name} --prove`.")))
-    });
-    missing.chain(unproven).collect()
 }
 
 fn services(facts: &Facts<'_>) -> Vec<Finding> {
@@ -127,111 +115,11 @@ fn services(facts: &Facts<'_>) -> Vec<Finding> {
     unchecked.chain(unrestarted).collect()
 }
 
-fn ports(facts: &Facts<'_>) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for (node, inspection) in &facts.inspections {
-        let node = facts.state.name_of(*node);
-        let finding = |what| {
-            Finding::blocking("open-port", format!("{node} {what}."), format!("See `stead inspect {node}`."))
-        };
-        found.extend(exposed(facts.state, inspection).into_iter().map(finding));
-    }
-    let bare = facts
-        .inspections
-        .iter()
-        .filter(|(_, it)| facts.state.site.firewall.is_none() && it.other_firewalls.is_empty());
-    let bare = Vec::from_iter(bare.map(|(node, _)| facts.state.name_of(*node)));
-    if !bare.is_empty() {
-        found.push(Finding::advice(
-            "firewall",
-            format!("No firewall was found on {}.", list(&bare)),
-            "Run `stead firewall suggest`.",
-        ));
-    }
-    found
-}
-
-fn people(facts: &Facts<'_>) -> Vec<Finding> {
-    let Facts { state, .. } = facts;
-    let mut found = Vec::new();
-    if state.operators.values().filter(|operator| operator.role >= OperatorRole::Caretaker).count() < 2 {
-        let text = "Nobody but you can command the mesh.";
-        found.push(Finding::advice(
-            "operator",
-            text,
-            "Add a second operator: `stead operator add NAME --role caretaker --out DIR`.",
-        ));
-    }
-    let is_reached = state.told.values().flat_map(BTreeMap::values).any(|mark| mark.by.is_some());
-    let is_failing = view::recipients(facts.agreement, state).iter().any(|it| it.failing.is_some());
-    if state.site.notify.is_empty() {
-        found.push(Finding::advice(
-            "notify",
-            "Nobody is notified of incidents.",
-            format!("Add [notify.NAME] {APPLY}."),
-        ));
-    } else if is_failing || !is_reached {
-        let text = if is_failing { "Notifications fail." } else { "No notification has ever arrived." };
-        found.push(Finding {
-            blocks: is_failing,
-            ..Finding::advice("notify", text, "Run `stead notify --test`.")
-        });
-    }
-    found
-}
-
-fn automation(facts: &Facts<'_>) -> Vec<Finding> {
-    let Facts { state, until, .. } = facts;
-    let mut found = Vec::new();
-    if state.site.fence.is_none() {
-        found.push(Finding::advice(
-            "fence",
-            "A hostile server would stay switched on.",
-            format!("Add [fence] {APPLY}."),
-        ));
-    }
-    let Some(policy) = &state.site.rebuild else {
-        found.push(Finding::advice(
-            "rebuild",
-            "A lost server would not be replaced.",
-            format!("Add [rebuild] {APPLY}."),
-        ));
-        return found;
-    };
-    let other = "Set `by` under [rebuild] to a witness, then run `stead apply site.toml`.";
-    match state.builder() {
-        None => found.push(Finding::blocking(
-            "rebuild",
-            format!("{} cannot rebuild: it is not in service.", policy.by),
-            other,
-        )),
-        Some(node) if state.is_server(node) => {
-            let text = format!(
-                "{} rebuilds the other servers, but runs the site and cannot rebuild itself.",
-                policy.by
-            );
-            found.push(Finding::advice("rebuild", text, other));
-        }
-        Some(_) => {}
-    }
-    let may_be_apart = state.site.endpoints.values().any(|spec| spec.domain().is_some());
-    if may_be_apart
-        && policy.sources.is_empty()
-        && let Some(account) = policy.accounts().next()
+fn operators(facts: &Facts<'_>) -> Vec<Finding> {
+    if facts.state.operators.values().filter(|operator| operator.role >= OperatorRole::Caretaker).count() >= 2
     {
-        let text = format!(
-            "All new servers would be at {}, so its outage could take the whole site.",
-            account.service
-        );
-        found.push(Finding::advice("rebuild", text, format!("Add a section [rebuild.for.SERVER] {APPLY}.")));
+        return Vec::new();
     }
-    if policy.secrets.is_none() && !state.site.token_files().is_empty() {
-        let text = "A new server would lack the site's tokens, unless its image has them.";
-        found.push(Finding::advice("rebuild", text, format!("Add `secrets` under [rebuild] {APPLY}.")));
-    }
-    if !facts.is_started {
-        let fix = format!("Run `stead away {} --start` when you leave.", until.typed);
-        found.push(Finding::advice("rebuild", "Servers are rebuilt only during an absence.", fix));
-    }
-    found
+    let fix = "Add a second operator: `stead operator add NAME --role caretaker --out DIR`.";
+    vec![Finding::advice("operator", "Nobody but you can command the mesh.", fix)]
 }

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::sample::{self, NOW_UNIX_MS};
-use stead_proto::report::forecast::{Disk, Reserve, SecretFile, ServedCertificate};
+use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
+use stead_proto::id::NodeId;
 
 fn in_days(days: u64) -> u64 {
     NOW_UNIX_MS + days * DAY_MS
@@ -57,8 +58,9 @@ fn the_json_of_away_keeps_its_shape() {
 
 #[test]
 fn what_runs_out_more_than_two_days_after_the_return_is_no_finding() {
-    let dated =
-        |days| with_everything_due_in(days).findings.iter().filter(|it| it.due_unix_ms.is_some()).count();
+    let dated = |days| {
+        with_everything_due_in(days).findings.iter().filter(|finding| finding.due_unix_ms.is_some()).count()
+    };
     assert_eq!([dated(20), dated(23), dated(24)], [4, 1, 0]);
 }
 

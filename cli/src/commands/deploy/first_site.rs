@@ -14,10 +14,10 @@
 
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until, until_within};
-use crate::commands::shared::firewall_trial;
 use crate::commands::shared::servers::checks::deadline;
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
+use crate::features::firewall::trial as firewall_trial;
 use crate::json::{Endpoint, Incident};
 use crate::output::note;
 use crate::site_file::{SiteFile, write};
@@ -32,8 +32,7 @@ use stead_proto::liveness::Liveness;
 use stead_proto::order::Act;
 use stead_proto::roster::Standing;
 use stead_proto::service::Service;
-use stead_proto::site::firewall::Ports;
-use stead_proto::site::{EndpointSpec, MembershipPolicy, Site};
+use stead_proto::site::{EndpointSpec, MembershipPolicy, Ports, Site};
 use stead_proto::state::State;
 
 /// The second line of version 2. While that is the newest, a drained server is the deployment's doing.

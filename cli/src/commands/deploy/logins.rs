@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use std::time::Duration;
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::steps::{self, Change};
-use stead_proto::host::access::authorized_key_options;
+use stead_proto::features::access::authorized_key_options;
 use stead_proto::state::State;
 
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);

@@ -23,7 +23,7 @@ mod upgrader;
 
 use super::init::first_file;
 use super::shared::change::confirm;
-use super::shared::servers::checks::{Present, Trials};
+use super::shared::servers::checks::{DryRuns, Present};
 use super::shared::servers::destinations;
 use super::shared::servers::supplies::{NFT, Packages, Supplies};
 use super::shared::session::{Global, Session};
@@ -69,7 +69,7 @@ struct Preparation {
     /// The site that the mesh has, or will have.
     site: Site,
     serving: Serving,
-    trials: Trials,
+    dry_runs: DryRuns,
     supplies: Supplies,
 }
 
@@ -211,7 +211,7 @@ impl Deployment<'_> {
         // Scripts may copy the secrets after this command.
         let lacks_only_secrets = problems.is_empty()
             && prepared.supplies.missing_programs().is_empty()
-            && prepared.trials.failing().count() == 0;
+            && prepared.dry_runs.failing().count() == 0;
         let deployed = self.deployed(Some(&existing), &prepared).with_steps(prepared.next_steps(problems));
         self.output.document(&deployed, output::render)?;
         Ok(if lacks_only_secrets { Exit::Ok } else { Exit::Degraded })
@@ -245,10 +245,10 @@ impl Deployment<'_> {
                 |server: &Server| (!server.survey.runs_stead()).then_some(self.program.bytes.as_slice());
             let servers =
                 Vec::from_iter(self.servers.iter().map(|server| (server.reached(), upload(server))));
-            prepared.trials = Trials::of(&present, &prepared.site);
-            prepared.trials.run(&prepared.site, &servers).await;
+            prepared.dry_runs = DryRuns::of(&present, &prepared.site);
+            prepared.dry_runs.run(&prepared.site, &servers).await;
             if !args.allow_failing_checks {
-                prepared.trials.refuse_harm()?;
+                prepared.dry_runs.refuse_harm()?;
             }
             prepared.print();
         }
@@ -335,8 +335,8 @@ impl Deployment<'_> {
 
 impl Preparation {
     fn print(&self) {
-        self.trials.passed().iter().for_each(|line| note(line));
-        let warnings = [self.trials.next_steps(), self.trials.not_checked()].concat();
+        self.dry_runs.passed().iter().for_each(|line| note(line));
+        let warnings = [self.dry_runs.next_steps(), self.dry_runs.not_checked()].concat();
         warnings.iter().for_each(|line| note(&format!("warning: {line}")));
         for (endpoint, servers) in self.serving.iter().filter(|(_, servers)| !servers.is_empty()) {
             let servers = Vec::from_iter(servers.iter().map(Name::as_str));
@@ -351,14 +351,14 @@ impl Preparation {
     /// The words by which a problem of the mesh is recognised as one of [`Self::next_steps`].
     fn known(&self) -> Vec<String> {
         let services = self
-            .trials
+            .dry_runs
             .failing()
             .flat_map(|name| [format!("Service {name} fails"), format!("{name} fails on every")]);
         services.chain(self.supplies.missing_names().map(String::from)).collect()
     }
 
     fn next_steps(&self, problems: Vec<String>) -> Vec<String> {
-        [self.supplies.next_steps(), self.trials.next_steps(), problems].concat()
+        [self.supplies.next_steps(), self.dry_runs.next_steps(), problems].concat()
     }
 }
 

@@ -59,7 +59,9 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
         let resolved = resolve(&address).await;
         targets.push(Target { name, role, destination: destination.into(), address, resolved });
     }
-    if let Some((name, _)) = args.addresses.iter().find(|(name, _)| targets.iter().all(|t| t.name != *name)) {
+    if let Some((name, _)) =
+        args.addresses.iter().find(|(name, _)| targets.iter().all(|target| target.name != *name))
+    {
         return Err(Failure::Usage(format!("--address names {name}, which is not one of the servers")));
     }
     Ok(targets)
@@ -131,7 +133,10 @@ impl ExistingMesh {
         let strangers: Vec<&str> = targets
             .iter()
             .filter(|target| {
-                self.genesis.members.iter().all(|m| (&m.name, m.role) != (&target.name, target.role))
+                self.genesis
+                    .members
+                    .iter()
+                    .all(|member| (&member.name, member.role) != (&target.name, target.role))
             })
             .map(|target| target.name.as_str())
             .collect();

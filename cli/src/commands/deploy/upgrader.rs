@@ -13,8 +13,7 @@ use crate::commands::shared::session::{Global, Session};
 use crate::exit::Failure;
 use crate::output::Output;
 use std::path::{Path, PathBuf};
-use stead_proto::host::baseline::Digest;
-use stead_proto::id::{ClusterId, PublicKey};
+use stead_proto::id::{ClusterId, Digest, PublicKey};
 use stead_proto::roster::OperatorRole;
 use stead_proto::state::State;
 

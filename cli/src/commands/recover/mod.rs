@@ -75,7 +75,9 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     send_recovery(session, recovery_node, &signed, &answers).await?;
     let is_done = |agreement: &Agreement<'_>| {
         let latest = agreement.state().and_then(|state| state.recoveries.last());
-        agreement.quorum && agreement.leader.is_some() && latest.is_some_and(|it| it.order == signed)
+        agreement.quorum
+            && agreement.leader.is_some()
+            && latest.is_some_and(|recovered| recovered.order == signed)
     };
     let what = format!("waiting until the mesh works again on {}", shown.heir);
     if !until_within(session, session.settle_within(), &what, is_done).await {

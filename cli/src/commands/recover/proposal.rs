@@ -106,7 +106,8 @@ fn quorum_ms_ago(status: &Status, state: &State) -> Option<u64> {
 
 fn lost_node(answers: &Answers, member: &Member) -> LostNode {
     let statuses = answers.values().filter_map(|heard| heard.answer.as_deref().ok());
-    let seen: Vec<_> = statuses.flat_map(|s| &s.peers).filter(|peer| peer.node == member.id).collect();
+    let seen: Vec<_> =
+        statuses.flat_map(|status| &status.peers).filter(|peer| peer.node == member.id).collect();
     let reported = seen.iter().filter_map(|peer| peer.report.as_ref());
     LostNode {
         node: member.name.to_string(),

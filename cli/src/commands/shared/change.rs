@@ -47,7 +47,7 @@ pub(crate) fn holds_nothing(agreement: &Agreement<'_>, node: NodeId) -> bool {
     let endpoints = agreement.state().into_iter().flat_map(|state| state.site.endpoints.keys());
     endpoints
         .map(|name| agreement.holding(name))
-        .all(|h| h.holder != Some(node) && !h.serving.contains(&node))
+        .all(|holding| holding.holder != Some(node) && !holding.serving.contains(&node))
 }
 
 /// Submits an operator command. `text` describes the result to the operator.

@@ -8,9 +8,9 @@ use crate::progress;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use stead_proto::admin::{Answer, Request};
-use stead_proto::host::{Inspection, Listener};
 use stead_proto::id::{Name, NodeId};
-use stead_proto::site::firewall::Ports;
+use stead_proto::report::inspection::{Inspection, Listener};
+use stead_proto::site::Ports;
 use stead_proto::state::State;
 
 /// Those of the servers that have answered directly. One of an older release is left out.
@@ -49,16 +49,16 @@ pub(crate) fn is_of_mesh(state: &State, listener: &Listener) -> bool {
 
 /// Databases and admin pages that the internet can reach. Another firewall may close them, but rarely Docker's ports.
 pub(crate) fn exposed(state: &State, inspection: &Inspection) -> BTreeSet<String> {
-    let is_open = |it: &&Listener| {
-        let may_be_closed = !inspection.other_firewalls.is_empty() && it.command() != "docker-proxy";
-        let is_meant = state.site.public_ports().contains(&it.at.port());
-        it.is_public() && open_to(state, it) == "everybody" && !may_be_closed && !is_meant
+    let is_open = |listener: &&Listener| {
+        let may_be_closed = !inspection.other_firewalls.is_empty() && listener.command() != "docker-proxy";
+        let is_meant = state.site.public_ports().contains(&listener.at.port());
+        listener.is_public() && open_to(state, listener) == "everybody" && !may_be_closed && !is_meant
     };
-    let advice = |it: &Listener| {
+    let advice = |listener: &Listener| {
         Some(format!(
             "lets everybody connect to port {} ({}): make that program listen on 127.0.0.1, or see `stead firewall suggest`",
-            it.ports(),
-            it.private_service()?
+            listener.ports(),
+            listener.private_service()?
         ))
     };
     inspection.listeners.iter().filter(is_open).filter_map(advice).collect()

@@ -1,9 +1,9 @@
 //! Errors for a name or an ID that the mesh does not know.
 
 use crate::exit::Failure;
+use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::id::Name;
 use stead_proto::incident::Incident;
-use stead_proto::site::backup::BackupSpec;
 use stead_proto::state::State;
 
 pub(crate) fn incident(state: &State, id: u64) -> Result<&Incident, Failure> {

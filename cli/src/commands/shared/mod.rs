@@ -1,8 +1,7 @@
 //! Code that several commands use.
 
-pub(super) mod change;
-pub(super) mod firewall_trial;
-pub(super) mod inspections;
-pub(super) mod lookup;
+pub(crate) mod change;
+pub(crate) mod inspections;
+pub(crate) mod lookup;
 pub(super) mod servers;
-pub(super) mod session;
+pub(crate) mod session;

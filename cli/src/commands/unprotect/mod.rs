@@ -158,7 +158,8 @@ async fn gather(session: &Session, state: &State, kept: &Member) -> Result<(), F
         let what = format!("waiting until {name} points only to {}", kept.name);
         ttl_s = ttl_s.max(dns.ttl_s);
         let waiting = tokio::task::spawn_blocking(move || {
-            while let Some(records) = NameServers::find(&dns)?.query_records(&name)?
+            let look_up = || NameServers::find(&dns)?.query_records(&name);
+            while let Some(records) = look_up().map_err(|error| error.to_string())?
                 && others.iter().any(|other| records.addresses.contains(other))
             {
                 if begun.elapsed() >= MOVED_WITHIN {

@@ -5,7 +5,7 @@ use crate::commands::shared::lookup::no_such_node;
 use crate::exit::Failure;
 use crate::view;
 use crate::words::list;
-use stead_proto::database::Stage;
+use stead_proto::features::database::Stage;
 use stead_proto::id::Name;
 use stead_proto::roster::Member;
 use stead_proto::routing::Progress;

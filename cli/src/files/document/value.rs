@@ -84,9 +84,9 @@ impl<'d> Value<'d> {
     pub fn number<T: TryFrom<i64> + PartialOrd + Display>(&self, allowed: RangeInclusive<T>) -> Option<T> {
         let integer = self.node.get_ref().as_integer();
         let number = integer
-            .and_then(|i| i64::from_str_radix(i.as_str(), i.radix()).ok())
-            .and_then(|i| T::try_from(i).ok())
-            .filter(|n| allowed.contains(n));
+            .and_then(|integer| i64::from_str_radix(integer.as_str(), integer.radix()).ok())
+            .and_then(|wide| T::try_from(wide).ok())
+            .filter(|number| allowed.contains(number));
         if number.is_none() {
             let (least, most) = (allowed.start(), allowed.end());
             self.complain(format!("expected a whole number from {least} to {most}, got {}", self.shown()));

@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::id::{Name, PublicKey};
 
 /// The first operator's directory. Other operators get `operator-NAME`.

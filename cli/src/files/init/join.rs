@@ -8,7 +8,7 @@ use crate::file::replace;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::id::PublicKey;
 
 const KEY: &str = "node.key";

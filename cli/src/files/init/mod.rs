@@ -8,11 +8,10 @@ pub(crate) mod join;
 
 use crate::agent_file::PORT;
 use crate::context::{Contact, Context};
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use stead_node::identity::{Identity, IdentityError};
+use std::{fs, io};
+use stead_node::base::identity::{Identity, IdentityError};
 use stead_proto::codec::CodecError;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
@@ -173,7 +172,8 @@ fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {
         contexts.push(plan.out.join(below));
     }
     files::sync(directory)?;
-    let nodes = genesis.members.iter().map(|m| (m.id, plan.out.join(m.name.as_str()))).collect();
+    let nodes =
+        genesis.members.iter().map(|member| (member.id, plan.out.join(member.name.as_str()))).collect();
     Ok(Written { cluster, genesis, nodes, contexts })
 }
 
@@ -197,7 +197,7 @@ struct Partial {
 
 impl Partial {
     fn create(out: &Path) -> Result<Self, InitError> {
-        let parent = out.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let name = out.file_name().unwrap_or_default().to_string_lossy();
         let path = parent.join(format!(".{name}.{}.partial", std::process::id()));
         files::create_private_directory(&path)?;
@@ -207,7 +207,7 @@ impl Partial {
     fn rename(self, out: &Path) -> Result<(), InitError> {
         let failed = |source| InitError::Write { path: out.into(), source };
         fs::rename(&self.path, out).map_err(failed)?;
-        let parent = out.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         files::sync(parent)
     }
 }

@@ -1,6 +1,8 @@
-//! Parses `[endpoint.NAME]`.
+//! Reads and writes `[endpoint.NAME]`.
 
-use crate::files::document::{Table, Value};
+use super::toml_text::{Lines, account, key, list, names, quoted};
+use crate::features::forwarding;
+use crate::files::document::{Table, Value, ms_text};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 use stead_node::dns::{SERVICES, is_safe, least_ttl_s, words};
@@ -12,17 +14,17 @@ use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
 use stead_proto::site::{Driver, EndpointSpec};
 
 /// The lease duration of each profile, in milliseconds.
-pub(super) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
+pub(crate) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
 
 /// Parses the endpoint with index `place`. Invalid values are reported and replaced by placeholders.
-pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
+pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     let dns = table.get("dns").map(|value| value.table().map(|table| dns(&table)));
     let ports = table.require("ports", "[80, 443]").and_then(|value| ports(&value));
     let host = table.get("host").and_then(|value| host(&value));
     let services = table.get("services").and_then(|value| value.parse_all::<Name>("name", "[\"web\"]"));
     let prefer = table.get("prefer").and_then(|value| value.parse_all::<Name>("name", "[\"a\"]"));
     let floating = table.get("floating-ip").map(|value| value.table().map(|table| floating_ip(&table)));
-    let forward = super::forward::read(&table, dns.is_some() && floating.is_none());
+    let forward = forwarding::section::read(&table, dns.is_some() && floating.is_none());
     let driver = driver(&table, dns.is_some() || floating.is_some());
     let address = match &dns {
         _ if floating.is_some() => {
@@ -48,7 +50,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     // An invalid `dns` is reported already.
     let forward = forward.filter(|_| driver.is_some());
     let lease_ms = lease(&table);
-    let holding = table.get("holding").and_then(|value| value.table()).map(super::public::holding);
+    let holding = table.get("holding").and_then(|value| value.table()).map(super::holding::read);
     table.finish();
     EndpointSpec {
         address: address.unwrap_or_else(|| placeholder_address(place)),
@@ -117,7 +119,7 @@ fn ports(value: &Value<'_>) -> Option<Vec<u16>> {
     ports.into_iter().collect()
 }
 
-pub(super) fn dns(table: &Table<'_>) -> Option<Dns> {
+pub(crate) fn dns(table: &Table<'_>) -> Option<Dns> {
     let service = table.require("service", "\"rfc2136\"").and_then(|value| {
         let word = value.text()?.to_ascii_lowercase();
         let least_s = least_ttl_s(&word);
@@ -162,7 +164,7 @@ pub(super) fn dns(table: &Table<'_>) -> Option<Dns> {
 }
 
 /// An API URL that overrides the service's public one.
-pub(super) fn url(value: &Value<'_>) -> Option<String> {
+pub(crate) fn url(value: &Value<'_>) -> Option<String> {
     let url = value.text()?;
     if !is_safe(url) {
         value.complain("the token would be sent in clear text; write \"https://…\", or remove this key");
@@ -189,7 +191,7 @@ fn floating_ip(table: &Table<'_>) -> Option<FloatingIp> {
 }
 
 /// The region, if the provider requires one.
-pub(super) fn region(table: &Table<'_>, service: Option<&str>) -> Option<String> {
+pub(crate) fn region(table: &Table<'_>, service: Option<&str>) -> Option<String> {
     let Some((_, example)) = REGIONS.iter().find(|(provider, _)| Some(*provider) == service) else {
         table.get("region")?.complain(format!("{} needs no region; remove this key", service?));
         return None;
@@ -258,4 +260,52 @@ fn profile(value: &Value<'_>) -> Option<u32> {
         ));
     }
     known
+}
+
+pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
+    let mut lines = Lines::under(&format!("[endpoint.{}]", key(name)));
+    if !matches!(spec.driver, Driver::Dns(_)) {
+        lines.set("address", quoted(&spec.address.to_string()));
+    }
+    let ports: Vec<String> = spec.ports.iter().map(u16::to_string).collect();
+    lines.set("ports", format!("[{}]", ports.join(", ")));
+    if let Some(host) = &spec.host {
+        lines.set("host", quoted(host));
+    }
+    lines.set("services", names(spec.services.iter()));
+    match &spec.driver {
+        Driver::Vip => lines.set("driver", quoted("vip")),
+        Driver::Exec(command) => lines.set("exec", list(command)),
+        Driver::FloatingIp(FloatingIp { service, token_file, server, dns: name, region }) => {
+            lines.set(
+                "floating-ip",
+                account(service, token_file, &[("server", server.as_ref()), ("region", region.as_ref())]),
+            );
+            name.iter().for_each(|name| lines.set("dns", write_dns(name)));
+        }
+        Driver::Dns(name) => {
+            lines.set("dns", write_dns(name));
+            lines.set("forward", spec.forward.is_some());
+        }
+    }
+    spec.forward.iter().for_each(|forward| forwarding::section::write(&mut lines, forward));
+    lines.set("lease", quoted(&ms_text(spec.lease_ms)));
+    lines.set("prefer", names(spec.prefer.iter()));
+    lines.0.push_str(&format!("\n[endpoint.{}.holding]\n", key(name)));
+    lines.set("title", quoted(&spec.holding.title));
+    lines.set("message", quoted(&spec.holding.message));
+    lines.set("retry_after", quoted(&format!("{}s", spec.holding.retry_after_s)));
+    lines.set_texts([("language", spec.holding.language.as_ref())]);
+    for (language, text) in &spec.holding.translations {
+        let (title, message) = (quoted(&text.title), quoted(&text.message));
+        lines.set(&format!("in.{language}"), format!("{{ title = {title}, message = {message} }}"));
+    }
+    lines.0
+}
+
+pub(crate) fn write_dns(Dns { service, zone, ttl_s, token_file, server }: &Dns) -> String {
+    let [service, zone, token_file] = [service, zone, token_file].map(|text| quoted(text));
+    let (ttl, server) = (quoted(&format!("{ttl_s}s")), server.as_deref().map(quoted));
+    let server = server.map(|server| format!(", server = {server}")).unwrap_or_default();
+    format!("{{ service = {service}, zone = {zone}, ttl = {ttl}, token_file = {token_file}{server} }}")
 }

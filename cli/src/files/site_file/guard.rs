@@ -1,6 +1,7 @@
-//! Parses `[guard]`, the limits on each server's outbound connections.
+//! Reads and writes `[guard]`, the limits on each server's outbound connections.
 
-use crate::files::document::{Table, Value};
+use super::toml_text::{Lines, list, quoted};
+use crate::files::document::{Table, Value, ms_text};
 use std::net::IpAddr;
 use stead_proto::guard::{
     Allowed, DEAD_MAN_TIMER_MS_MAX, DEAD_MAN_TIMER_MS_MIN, GuardPolicy, Prefix, RATE_MAX, Rate,
@@ -13,7 +14,7 @@ const ALLOW_EXAMPLE: &str = "{ to = \"192.0.2.0/24\", port = 443, rate = \"100/s
 const LOWEST_RATE: Rate = Rate { per_second: 1, burst: 1 };
 
 /// Invalid values are reported and replaced by placeholders.
-pub(super) fn read(table: &Table<'_>) -> GuardPolicy {
+pub(crate) fn read(table: &Table<'_>) -> GuardPolicy {
     let mut policy = GuardPolicy::default();
     if let Some(value) = table.get("limit") {
         policy.limit = rate(&value, RATE_EXAMPLE).unwrap_or(LOWEST_RATE);
@@ -90,7 +91,7 @@ fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
 }
 
 /// The same for a part of the value.
-pub(super) fn prefix_in(value: &Value<'_>, text: &str, write: &str) -> Option<Prefix> {
+pub(crate) fn prefix_in(value: &Value<'_>, text: &str, write: &str) -> Option<Prefix> {
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let (Ok(address), Some(bits)) =
         (address.parse::<IpAddr>(), bits.map_or(Some(None), |b| digits(b).map(Some)))
@@ -116,8 +117,27 @@ pub(super) fn prefix_in(value: &Value<'_>, text: &str, write: &str) -> Option<Pr
     Some(prefix)
 }
 
-pub(super) fn rate_text(rate: Rate) -> String {
+pub(crate) fn rate_text(rate: Rate) -> String {
     format!("{}/s burst {}", rate.per_second, rate.burst)
+}
+
+pub(crate) fn write(policy: &GuardPolicy) -> String {
+    let mut lines = Lines::under("[guard]");
+    let rate = |rate| quoted(&rate_text(rate));
+    lines.set("limit", rate(policy.limit));
+    lines.set("ceiling", policy.ceiling.map_or_else(|| quoted("none"), rate));
+    lines.set("licence", quoted(&ms_text(policy.licence_ms)));
+    lines.set("renew", quoted(&ms_text(policy.renew_every_ms)));
+    let entry = |allowed: &Allowed| {
+        let port = allowed.port.map(|port| format!(", port = {port}")).unwrap_or_default();
+        let to = quoted(&allowed.to.to_string());
+        format!("\n  {{ to = {to}{port}, rate = {} }},", rate(allowed.rate))
+    };
+    let entries: String = policy.allowed.iter().map(entry).collect();
+    lines.set("allow", if entries.is_empty() { "[]".into() } else { format!("[{entries}\n]") });
+    let friends: Vec<String> = policy.friends.iter().map(ToString::to_string).collect();
+    lines.set("friends", list(&friends));
+    lines.0
 }
 
 #[cfg(test)]

@@ -3,30 +3,29 @@
 //! **Invariant.** The site in a [`SiteFile`] passes [`Site::check`]. For an invalid file, all problems are
 //! returned at once, each with its line.
 
-mod backup;
-mod certificate;
-mod database;
-mod endpoint;
-mod fence;
-mod files;
-mod forward;
-mod guard;
-mod host;
-mod notify;
-mod public;
-mod rebuild;
+mod charter;
+pub(crate) mod endpoint;
+pub(crate) mod guard;
+pub(crate) mod holding;
+pub(crate) mod reload;
 mod service;
+pub(crate) mod toml_text;
+pub(crate) mod watch;
 mod write;
 
 pub use write::write;
 
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
+use crate::features::{
+    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, rebuild,
+    status_page,
+};
 use std::path::Path;
 use stead_proto::codec::versions::MeshVersion;
-use stead_proto::forward::Forward;
+use stead_proto::features::forwarding::Forward;
 use stead_proto::id::Name;
-use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, VOTERS_MAX};
-use stead_proto::site::{MembershipPolicy, SettingError, Site};
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::site::{SettingError, Site};
 
 /// Leaves room in the frame for the rest of the operator command.
 const TEXT_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX / 4;
@@ -45,8 +44,9 @@ impl SiteFile {
     pub(crate) fn for_mesh(&self, version: MeshVersion) -> Self {
         let mut file = self.clone();
         for spec in file.site.endpoints.values_mut() {
-            spec.forward
-                .take_if(|forward| version < stead_proto::forward::SINCE && *forward == Forward::default());
+            spec.forward.take_if(|forward| {
+                version < stead_proto::features::forwarding::SINCE && *forward == Forward::default()
+            });
         }
         file
     }
@@ -71,7 +71,7 @@ impl SiteFile {
     fn with_configuration(mut self, base: &Path) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         for (name, spec) in &mut self.site.configuration {
-            match super::configuration::read(&spec.origin, base) {
+            match configuration::source::read(&spec.origin, base) {
                 Ok(tree) => spec.tree = tree.into(),
                 Err(why) => problems.push(self.lines.problem(&format!("files.{name}.from"), why)),
             }
@@ -100,63 +100,63 @@ impl SiteFile {
         }
         for (name, value) in root.named_tables("certificate") {
             if let Some((name, table)) = named(name, &value) {
-                site.certificates.insert(name, certificate::read(&table, &site));
+                site.certificates.insert(name, certificates::section::read(&table, &site));
             }
         }
         for (name, value) in root.named_tables("database") {
             if let Some((name, table)) = named(name, &value)
-                && let Some(spec) = database::read(&table, &site)
+                && let Some(spec) = database::section::read(&table, &site)
             {
                 site.databases.insert(name, spec);
             }
         }
         for (name, value) in root.named_tables("files") {
             let Some((name, table)) = named(name, &value) else { continue };
-            match files::configuration(&table) {
+            match configuration::section::read(&table) {
                 Some(spec) => drop(site.configuration.insert(name, spec)),
-                None => site.files.extend(files::read(&table, &site).map(|spec| (name, spec))),
+                None => site.files.extend(files::section::read(&table, &site).map(|spec| (name, spec))),
             }
         }
         if let Some(table) = root.get("rebuild").and_then(|value| value.table()) {
-            site.rebuild = rebuild::read(&table).map(Box::new);
+            site.rebuild = rebuild::section::read(&table).map(Box::new);
         }
         if let Some(table) = root.get("status").and_then(|value| value.table()) {
-            site.status = Some(Box::new(public::status(&table)));
+            site.status = Some(Box::new(status_page::section::read(&table)));
         }
         for (name, value) in root.named_tables("backup") {
             if let Some((name, table)) = named(name, &value)
-                && let Some(spec) = backup::read(&table, &name, &site)
+                && let Some(spec) = backup::section::read(&table, &name, &site)
             {
                 site.backups.insert(name, spec);
             }
         }
         if let Some(table) = root.get("charter").and_then(|value| value.table()) {
-            site.charter = charter(table);
+            site.charter = charter::read(table);
         }
         if let Some(table) = root.get("guard").and_then(|value| value.table()) {
             site.guard = guard::read(&table);
         }
         if let Some(table) = root.get("watch").and_then(|value| value.table()) {
-            host::watch(&table, &mut site);
+            watch::read(&table, &mut site);
         }
         if let Some(table) = root.get("firewall").and_then(|value| value.table()) {
-            site.firewall = host::firewall(&table, &site);
+            site.firewall = firewall::section::read(&table, &site);
         }
         if let Some(table) = root.get("integrity").and_then(|value| value.table()) {
-            site.integrity = host::integrity(&table);
+            site.integrity = integrity::section::read(&table);
         }
         if let Some(table) = root.get("fence").and_then(|value| value.table()) {
-            site.fence = fence::read(&table);
+            site.fence = fence::section::read(&table);
         }
         for (name, value) in root.named_tables("notify") {
             if let Some((name, table)) = named(name, &value)
-                && let Some(means) = notify::read(&table)
+                && let Some(means) = notify::section::read(&table)
             {
                 site.notify.insert(name, means);
             }
         }
         if let Some(table) = root.get("abuse").and_then(|value| value.table()) {
-            site.abuse = public::abuse(&table, &site).map(Box::new);
+            site.abuse = abuse::section::read(&table, &site).map(Box::new);
         }
         if text.len() > TEXT_BYTES_MAX {
             root.complain(
@@ -202,7 +202,7 @@ impl SiteFile {
 }
 
 /// Validates the name and table of a `[SECTION.NAME]` entry.
-fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
+pub(crate) fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
     let table = value.table();
     match name.parse() {
         Ok(name) => Some((name, table?)),
@@ -211,30 +211,6 @@ fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
             None
         }
     }
-}
-
-fn charter(table: Table<'_>) -> MembershipPolicy {
-    let mut charter = MembershipPolicy::default();
-    let time = |key| table.get(key).and_then(|value: Value<'_>| value.ms(0..=u32::MAX, "10m"));
-    if let Some(ms) = time("demote_after") {
-        charter.demote_after_ms = ms;
-    }
-    if let Some(ms) = time("promote_after") {
-        charter.promote_after_ms = ms;
-    }
-    let voters_max = u8::try_from(VOTERS_MAX).unwrap_or(u8::MAX);
-    if let Some(voters) = table.get("voters_min").and_then(|value| value.number(1..=voters_max)) {
-        charter.voters_min = voters;
-    }
-    if let Some(pair) = table.get("pair").and_then(|value| value.flag()) {
-        charter.pair = pair;
-    }
-    if let Some(isolate) = table.get("isolate").and_then(|value| value.flag()) {
-        charter.isolate = isolate;
-    }
-    charter.tiebreaker = table.get("tiebreaker").and_then(|value| value.parse("name", "\"www\""));
-    table.finish();
-    charter
 }
 
 /// Translates a validation error into the keys, units and lines of the file.

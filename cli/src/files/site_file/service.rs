@@ -1,6 +1,7 @@
-//! Parses `[service.NAME]`.
+//! Reads and writes `[service.NAME]`.
 
-use crate::files::document::{Table, Value};
+use super::toml_text::{Lines, key, list, quoted};
+use crate::files::document::{Table, Value, ms_text};
 use std::collections::BTreeMap;
 use stead_proto::id::Name;
 use stead_proto::limits::{
@@ -19,7 +20,7 @@ const CHECK_EXAMPLE: &str = "{ http = \"http://127.0.0.1:8080/health\" }";
 const COMMAND_EXAMPLE: &str = "[\"/usr/local/bin/check\", \"--quick\"]";
 
 /// Invalid values are reported and replaced by placeholders.
-pub(super) fn read(name: Name, table: Table<'_>, endpoints: &Endpoints) -> Service {
+pub(crate) fn read(name: Name, table: Table<'_>, endpoints: &Endpoints) -> Service {
     let check = table.require("check", CHECK_EXAMPLE).and_then(|value| check(&value, endpoints));
     let mut service = Service::new(name, check.unwrap_or(Check::Tcp { port: 1 }));
     if let Some(ms) = ms(&table, "every", CHECK_EVERY_MS_MIN..=CHECK_EVERY_MS_MAX, "100ms") {
@@ -166,6 +167,40 @@ fn restart(table: Table<'_>) -> Option<Restart> {
     restart.backoff_ms_min = backoff_min.unwrap_or(restart.backoff_ms_min);
     restart.backoff_ms_max = backoff_max.unwrap_or(restart.backoff_ms_max.max(restart.backoff_ms_min));
     Some(restart)
+}
+
+pub(crate) fn write(service: &Service) -> String {
+    let mut lines = Lines::under(&format!("[service.{}]", key(&service.name)));
+    let check = match &service.check {
+        Check::Http { port, path, host, expect, tls, socket } => {
+            let more = |key, text: &Option<String>| {
+                text.as_ref().map(|text| format!(", {key} = {}", quoted(text))).unwrap_or_default()
+            };
+            let (host, socket) = (more("host", host), more("unix", socket));
+            let scheme = if *tls { "https" } else { "http" };
+            let url = quoted(&format!("{scheme}://127.0.0.1:{port}{path}"));
+            format!("{{ http = {url}{socket}{host}, expect = [{}, {}] }}", expect.from, expect.to)
+        }
+        Check::Tcp { port } => format!("{{ tcp = {port} }}"),
+        Check::Exec { command } => format!("{{ exec = {} }}", list(command)),
+        Check::Socket { path } => format!("{{ unix = {} }}", quoted(path)),
+    };
+    lines.set("check", check);
+    lines.set("every", quoted(&ms_text(service.every_ms)));
+    lines.set("timeout", quoted(&ms_text(service.timeout_ms)));
+    lines.set("rise", service.rise);
+    lines.set("fall", service.fall);
+    if let Some(Restart { how, patience_ms, backoff_ms_min, backoff_ms_max }) = &service.restart {
+        let how = match how {
+            RestartHow::Unit(unit) => format!("unit = {}", quoted(unit)),
+            RestartHow::Command(command) => format!("command = {}", list(command)),
+        };
+        let [patience, min, max] =
+            [patience_ms, backoff_ms_min, backoff_ms_max].map(|ms| quoted(&ms_text(*ms)));
+        let value = format!("{{ {how}, patience = {patience}, backoff_min = {min}, backoff_max = {max} }}");
+        lines.set("restart", value);
+    }
+    lines.0
 }
 
 #[cfg(test)]

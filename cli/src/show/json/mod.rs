@@ -6,27 +6,21 @@
 //!
 //! A failed command prints [`Failed`] on standard output, with the same exit code as without `--json`.
 
-mod backup;
 mod cases;
-mod certificate;
-mod database;
 mod endpoint;
-mod files;
-mod forwarder;
 mod host;
-mod recipients;
 mod report;
 mod traffic;
 
-pub use backup::{Backup, Snapshot};
+pub use crate::features::backup::json::{Backup, Snapshot};
+pub use crate::features::certificates::json::Certificate;
+pub use crate::features::database::json::{Database, DatabaseServer};
+pub use crate::features::files::json::Files;
+pub use crate::features::forwarding::json::Forwarder;
+pub use crate::features::notify::json::Recipient;
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
-pub use certificate::Certificate;
-pub use database::{Database, DatabaseServer};
 pub use endpoint::{Endpoint, Routing, Trouble};
-pub use files::Files;
-pub use forwarder::Forwarder;
 pub use host::{FileChange, Host};
-pub use recipients::Recipient;
 pub use report::{
     NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
 };

@@ -1,9 +1,9 @@
 //! The status of the mesh, its endpoints and incidents as text.
 
-use super::data;
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Absence, Certificate, Endpoint, Forwarder, Incident, Mesh, Node, health_word};
+use crate::features::{backup, certificates, database, files, forwarding};
+use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -39,7 +39,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     if !mesh.endpoints.is_empty() {
         text.push('\n');
         text.push_str(&endpoints(&mesh.endpoints, paint));
-        text.push_str(&forwarders(&mesh.forwarders, paint));
+        text.push_str(&forwarding::text::table(&mesh.forwarders, paint));
     } else if mesh.cluster.is_some() {
         text.push_str(
             "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n",
@@ -47,19 +47,19 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     }
     if !mesh.certificates.is_empty() {
         text.push('\n');
-        text.push_str(&certificates(&mesh.certificates, paint));
+        text.push_str(&certificates::text::table(&mesh.certificates, paint));
     }
     if !mesh.databases.is_empty() {
         text.push('\n');
-        text.push_str(&data::databases(&mesh.databases, paint));
+        text.push_str(&database::text::table(&mesh.databases, paint));
     }
     if !mesh.files.is_empty() {
         text.push('\n');
-        text.push_str(&data::files(&mesh.files, paint));
+        text.push_str(&files::text::table(&mesh.files, paint));
     }
     if !mesh.backups.is_empty() {
         text.push('\n');
-        text.push_str(&data::backups(&mesh.backups, paint, now_unix_ms));
+        text.push_str(&backup::text::table(&mesh.backups, paint, now_unix_ms));
     }
     if !mesh.incidents.is_empty() {
         text.push('\n');
@@ -87,28 +87,6 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
             node.gate.clone().unwrap_or_default(),
             node.uptime_ms.map(span).unwrap_or_default(),
         ]);
-    }
-    table.render(paint)
-}
-
-/// A table after an empty line, or nothing.
-fn forwarders(forwarders: &[Forwarder], paint: Paint) -> String {
-    let mut table =
-        Table::new(["forwarder", "connected to", "open", "sent", "received", "failed", "limited"]);
-    for one in forwarders {
-        let [open, sent, received, failed, limited] =
-            [one.open, one.sent, one.received, one.failed, one.limited].map(|count| count.to_string());
-        table.row([one.node.clone(), one.connected.join(", "), open, sent, received, failed, limited]);
-    }
-    if forwarders.is_empty() { String::new() } else { format!("\n{}", table.render(paint)) }
-}
-
-fn certificates(certificates: &[Certificate], paint: Paint) -> String {
-    let mut table = Table::new(["certificate", "node", "state", "expires", "next order"]);
-    for one in certificates {
-        let [expires, renews] =
-            [one.expires_unix_ms, one.renews_unix_ms].map(|at| at.map(date).unwrap_or_default());
-        table.row([one.name.clone(), one.node.clone(), one.state.into(), expires, renews]);
     }
     table.render(paint)
 }

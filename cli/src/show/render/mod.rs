@@ -3,8 +3,6 @@
 //! **Invariant.** The text depends only on a [`crate::json`] value, the colour setting and the current time.
 
 mod change;
-mod data;
-mod host;
 mod mesh;
 mod paint;
 mod table;
@@ -12,8 +10,6 @@ mod traffic;
 mod why;
 
 pub(crate) use change::{FEW_VOTERS_WARNING, SYSTEMD_HINT, done, short};
-pub(crate) use data::{backup_step, backups, databases};
-pub(crate) use host::file_changes;
 pub(crate) use mesh::{advice, endpoints, incident, incidents, node_answer, node_role, node_state, status};
 pub(crate) use paint::{Paint, Tone, tone};
 pub(crate) use table::Table;

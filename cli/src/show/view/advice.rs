@@ -74,7 +74,7 @@ pub(super) fn mesh(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<Strin
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));
     let shortfalls = mesh.nodes.iter().flat_map(|node| node.shortfalls.iter().map(move |what| (node, what)));
     wrong.extend(shortfalls.map(|(node, what)| format!("{}: {what}", node.name)));
-    wrong.extend(mesh.forwarders.iter().filter_map(super::forwarder::advice));
+    wrong.extend(mesh.forwarders.iter().filter_map(crate::features::forwarding::view::advice));
     let drained = mesh.nodes.iter().filter(|node| node.drained);
     wrong.extend(drained.map(|node| {
         format!(

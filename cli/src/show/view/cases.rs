@@ -4,7 +4,7 @@ use crate::agreement::{Agreement, node_name};
 use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode};
 use crate::words::terminal_safe;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_proto::fence::Fencing;
+use stead_proto::features::fence::Fencing;
 use stead_proto::id::NodeId;
 use stead_proto::isolation::{self, Sanction};
 use stead_proto::state::{Authority, State};
@@ -57,7 +57,9 @@ fn open(agreement: &Agreement<'_>, state: &State) -> Vec<Accused> {
         let (open_ms, demoted, accusations) = open.entry(case.subject).or_default();
         *open_ms = (*open_ms).max(case.open_ms);
         *demoted |= case.demoted;
-        accusations.extend(case.testimonies.iter().map(|t| view(t, node_name(agreement, t.by))));
+        accusations.extend(
+            case.testimonies.iter().map(|accusation| view(accusation, node_name(agreement, accusation.by))),
+        );
     }
     let accused = |(node, (open_ms, demoted, accusations)): (NodeId, (u64, bool, BTreeSet<Accusation>))| {
         let node = node_name(agreement, node);

@@ -3,7 +3,7 @@
 use crate::agreement::Agreement;
 use crate::json::{FileChange, Host};
 use crate::words::terminal_safe;
-use stead_proto::host::baseline::{self, Item};
+use stead_proto::features::integrity::baseline::{self, Item};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::incident_text::IncidentText;
@@ -25,7 +25,12 @@ pub(crate) fn file_change(state: &State, node: NodeId, change: &baseline::FileCh
         grants_access: change.grants_access,
         changed_unix_ms: Some(change.unix_ms).filter(|ms| *ms > 0),
         sha256: change.now.as_ref().map(hex),
-        baseline_sha256: state.baselines.of.get(&node).and_then(|it| it.items.get(&change.name)).map(hex),
+        baseline_sha256: state
+            .baselines
+            .of
+            .get(&node)
+            .and_then(|baseline| baseline.items.get(&change.name))
+            .map(hex),
     }
 }
 

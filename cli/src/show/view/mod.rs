@@ -3,47 +3,38 @@
 //! **Invariant.** Pure: the same answers give the same view.
 
 pub(crate) mod advice;
-mod backup;
 mod candidates;
 mod cases;
-mod certificate;
-mod database;
 mod endpoint;
-mod files;
-mod forwarder;
 mod host;
 mod incident;
 mod node;
 mod rates;
-mod recipients;
 mod service;
 mod traffic;
 mod transport;
 pub(crate) mod unfinished;
 mod why;
 
-pub(crate) use backup::{backup_seen, backups, snapshot};
 pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
-pub(crate) use database::databases;
 pub(crate) use endpoint::routes_to;
-pub(crate) use files::files;
 pub(crate) use host::{file_change, hosts};
 pub(crate) use incident::{incident, incidents};
 pub(crate) use node::node;
 pub(crate) use rates::{SAMPLES_MAX, Trace, Traces};
-pub(crate) use recipients::recipients;
 pub(crate) use traffic::syn;
 pub(crate) use why::why;
 
 use crate::agreement::{Agreement, node_name};
+use crate::features::{backup, certificates, database, files, forwarding, notify};
 use crate::json::{Absence, Endpoint, Health, Mesh, Node, Service};
 
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
     let state = agreement.state();
     let voters = state.map_or(0, |state| state.config.voters.len());
     let (nodes, endpoints, services) = (nodes(agreement), endpoints(agreement), services(agreement));
-    let open = state.map(|state| incidents(state).into_iter().filter(|i| i.open).collect());
+    let open = state.map(|state| incidents(state).into_iter().filter(|incident| incident.open).collect());
     let leader = agreement.leader;
     let mut mesh = Mesh {
         cluster: state.map(|state| state.cluster.to_string()),
@@ -63,16 +54,16 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
             rebuilds: absence.rebuilds,
         }),
         nodes,
-        forwarders: forwarder::forwarders(agreement),
+        forwarders: forwarding::view::forwarders(agreement),
         endpoints,
         services,
-        certificates: certificate::certificates(agreement),
-        databases: databases(agreement),
-        files: files(agreement),
-        backups: backups(agreement),
+        certificates: certificates::view::certificates(agreement),
+        databases: database::view::databases(agreement),
+        files: files::view::files(agreement),
+        backups: backup::view::backups(agreement),
         hosts: hosts(agreement),
         incidents: open.unwrap_or_default(),
-        recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
+        recipients: state.map(|state| notify::view::recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),
     };
     (mesh.health, mesh.advice) = advice::mesh(&mesh, agreement);

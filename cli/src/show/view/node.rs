@@ -21,14 +21,15 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         Some(Comparison::Silent(why)) => ("silent", vec![why.clone()]),
     };
     let seen = liveness(agreement, id);
-    let serving = status.into_iter().flat_map(|s| &s.endpoints).filter(|e| e.serving.is_some());
+    let serving =
+        status.into_iter().flat_map(|status| &status.endpoints).filter(|endpoint| endpoint.serving.is_some());
     Node {
-        name: member.map_or_else(|| heard.name.to_string(), |m| m.name.to_string()),
+        name: member.map_or_else(|| heard.name.to_string(), |member| member.name.to_string()),
         id: id.0,
-        role: member.map(|m| m.role.as_str()),
+        role: member.map(|member| member.role.as_str()),
         votes: state.is_some_and(|state| state.config.voters.contains(&id)),
-        drained: member.is_some_and(|m| m.standing == Standing::Drained),
-        probation_until_unix_ms: member.and_then(|m| match m.standing {
+        drained: member.is_some_and(|member| member.standing == Standing::Drained),
+        probation_until_unix_ms: member.and_then(|member| match member.standing {
             Standing::Probation { until_unix_ms, .. } => Some(until_unix_ms),
             Standing::Active | Standing::Drained => None,
         }),
@@ -39,26 +40,34 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         liveness: seen.map(|(liveness, _)| word(liveness)),
         liveness_since_ms: seen.map(|(_, since)| since),
         leads: agreement.leader == Some(id),
-        follows: status.and_then(|s| s.own.log.leader).map(|leader| node_name(agreement, leader)),
-        version: status.map(|s| s.version.clone()),
-        uptime_ms: status.map(|s| s.uptime_ms),
-        applied: status.map(|s| s.state.applied),
-        serves: serving.map(|e| e.name.to_string()).collect(),
-        waiting: status.and_then(|s| s.waiting.clone()),
-        faults: status.into_iter().flat_map(|s| &s.own.unwell).map(ToString::to_string).collect(),
-        unwell: status.into_iter().flat_map(|s| &s.own.unwell).map(|u| u.as_str().into()).collect(),
-        reach: status.into_iter().flat_map(|s| &s.own.reach).map(|seen| reach(agreement, seen)).collect(),
-        refused: status.and_then(|s| {
-            let heard_ms_ago = |peer| s.own.reach_of(peer).map(|reach| reach.heard_ms_ago.into());
-            transport::refused(&s.transport, heard_ms_ago, |peer| node_name(agreement, peer))
+        follows: status.and_then(|status| status.own.log.leader).map(|leader| node_name(agreement, leader)),
+        version: status.map(|status| status.version.clone()),
+        uptime_ms: status.map(|status| status.uptime_ms),
+        applied: status.map(|status| status.state.applied),
+        serves: serving.map(|endpoint| endpoint.name.to_string()).collect(),
+        waiting: status.and_then(|status| status.waiting.clone()),
+        faults: status.into_iter().flat_map(|status| &status.own.unwell).map(ToString::to_string).collect(),
+        unwell: status
+            .into_iter()
+            .flat_map(|status| &status.own.unwell)
+            .map(|fault| fault.as_str().into())
+            .collect(),
+        reach: status
+            .into_iter()
+            .flat_map(|status| &status.own.reach)
+            .map(|seen| reach(agreement, seen))
+            .collect(),
+        refused: status.and_then(|status| {
+            let heard_ms_ago = |peer| status.own.reach_of(peer).map(|reach| reach.heard_ms_ago.into());
+            transport::refused(&status.transport, heard_ms_ago, |peer| node_name(agreement, peer))
         }),
-        transport: status.map(|s| transport::transport(&s.transport)),
-        gate: status.map(|s| s.own.gate.rung.clone()).filter(|rung| !rung.is_empty()),
-        shortfalls: status.map(|s| s.own.gate.shortfalls.clone()).unwrap_or_default(),
+        transport: status.map(|status| transport::transport(&status.transport)),
+        gate: status.map(|status| status.own.gate.rung.clone()).filter(|rung| !rung.is_empty()),
+        shortfalls: status.map(|status| status.own.gate.shortfalls.clone()).unwrap_or_default(),
         host_key: state.and_then(|state| state.host_keys.get(&id)).map(ToString::to_string),
         other_host_keys: other_host_keys(agreement, id),
-        addresses: member.map(|m| addresses(agreement, m)).unwrap_or_default(),
-        key: member.map(|m| m.key.to_string()),
+        addresses: member.map(|member| addresses(agreement, member)).unwrap_or_default(),
+        key: member.map(|member| member.key.to_string()),
     }
 }
 

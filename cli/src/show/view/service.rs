@@ -10,7 +10,8 @@ use stead_proto::service::{self, Check, RestartHow};
 
 pub(super) fn service(agreement: &Agreement<'_>, service: &service::Service) -> Service {
     let state = agreement.state();
-    let members = state.into_iter().flat_map(|state| state.members.values()).filter(|m| m.role.serves());
+    let members =
+        state.into_iter().flat_map(|state| state.members.values()).filter(|member| member.role.serves());
     let endpoints = state.into_iter().flat_map(|state| &state.site.endpoints);
     let needing = endpoints.filter(|(_, spec)| spec.services.contains(&service.name));
     Service {

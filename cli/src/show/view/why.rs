@@ -15,9 +15,14 @@ pub(crate) fn why(agreement: &Agreement<'_>, name: &Name) -> Option<Why> {
     let spec = state.site.endpoints.get(name)?;
     let holding = agreement.holding(name);
     let endpoint = endpoint::endpoint(agreement, name, spec);
-    let moves: Vec<_> =
-        state.incidents.iter().rev().filter(|i| i.matter == IncidentKind::Move(name.clone())).collect();
-    let since = moves.iter().flat_map(|i| &i.lines).map(|line| line.unix_ms).filter(|ms| *ms > 0).max();
+    let moves: Vec<_> = state
+        .incidents
+        .iter()
+        .rev()
+        .filter(|incident| incident.matter == IncidentKind::Move(name.clone()))
+        .collect();
+    let since =
+        moves.iter().flat_map(|moved| &moved.lines).map(|line| line.unix_ms).filter(|ms| *ms > 0).max();
     let promises = state.config.voters.iter().map(|voter| {
         let known = holding.promises.get(voter);
         let promise = known.copied().flatten();
@@ -32,7 +37,7 @@ pub(crate) fn why(agreement: &Agreement<'_>, name: &Name) -> Option<Why> {
     let mut why = Why {
         since_unix_ms: endpoint.holder.as_ref().and(since),
         plan_index: state.plans.get(name).map(|plan| plan.index),
-        moves: moves.into_iter().take(MOVES_MAX).map(|i| incident(state, i)).collect(),
+        moves: moves.into_iter().take(MOVES_MAX).map(|moved| incident(state, moved)).collect(),
         candidates,
         promises: promises.collect(),
         advice: Vec::new(),

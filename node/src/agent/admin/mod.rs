@@ -4,6 +4,7 @@
 //! log with its signature, and `apply` validates it on every node. Commands with an unknown key, a bad
 //! signature or a used serial number never reach the log, so outsiders cannot fill it.
 
+mod forecast;
 pub(super) mod recovery;
 pub(super) mod socket;
 pub(super) mod submission;
@@ -24,7 +25,8 @@ use super::peers::carrier::Carrier;
 use super::peers::rpc;
 use super::stored::history::HistoryFile;
 use crate::consensus::Consensus;
-use crate::{metrics, upkeep};
+use crate::features::{self, Links};
+use crate::metrics;
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -50,14 +52,11 @@ pub(super) struct Admin {
     pub(super) genesis: Arc<[u8]>,
     /// Each component's fallback level, published by the flood monitor.
     pub(super) levels: watch::Receiver<Vec<FallbackSeen>>,
-    /// Further parts, one for each file that the site names and this server lacks.
-    pub(super) missing_files: watch::Sender<Vec<FallbackSeen>>,
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.
     pub(super) recoveries: mpsc::Sender<Part>,
-    pub(super) snapshots: crate::backup::Catalog,
-    pub(super) host: crate::host::inspection::Findings,
+    pub(super) links: Links,
     pub(super) data_dir: std::path::PathBuf,
 }
 
@@ -67,8 +66,8 @@ impl Admin {
             Request::Status => self.status().await,
             Request::StatusOf(node) if node == self.me => self.status().await,
             Request::StatusOf(node) if requester == Requester::Operator => {
-                let request = (&Request::Status, self.version());
-                let passed = rpc::forward(&*self.carrier, node, request, STATUS_DEADLINE);
+                let passed =
+                    rpc::forward(&*self.carrier, node, &Request::Status, self.version(), STATUS_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(format!("{node} does not answer: {error}")))
             }
             Request::StatusOf(node) => unavailable(format!("this node is not {node}")),
@@ -80,30 +79,34 @@ impl Admin {
             }
             Request::Witness(_) => unavailable("only nodes may send this request".into()),
             Request::Snapshots(backup) => {
-                Answer::Snapshots(self.snapshots.borrow().get(&backup).cloned().unwrap_or_default())
+                Answer::Snapshots(self.links.snapshots.borrow().get(&backup).cloned().unwrap_or_default())
             }
             Request::Survey(installation) if requester == Requester::Operator => {
                 let cluster = self.state.borrow().cluster;
-                let survey = Box::pin(crate::database::survey(&installation, cluster)).await;
+                let survey = Box::pin(crate::features::database::survey(&installation, cluster)).await;
                 survey.map_or_else(|error| unavailable(error.to_string()), Answer::Survey)
             }
             Request::Inspect if requester == Requester::Operator => {
-                let host = self.host.clone();
+                let host = self.links.findings.clone();
                 let inspection = tokio::task::spawn_blocking(move || Box::new(host.inspect())).await;
                 inspection.map_or_else(|error| unavailable(error.to_string()), Answer::Inspection)
             }
             Request::Forecast if requester == Requester::Operator => {
                 let state = self.state.borrow().clone();
-                let forecast = Box::pin(upkeep::forecast::of(self.me, self.data_dir.clone(), state)).await;
-                forecast.map_or_else(unavailable, |forecast| Answer::Forecast(Box::new(forecast)))
+                let forecast = Box::pin(forecast::of(self.me, self.data_dir.clone(), state)).await;
+                forecast.map_or_else(
+                    |error| unavailable(error.to_string()),
+                    |forecast| Answer::Forecast(Box::new(forecast)),
+                )
             }
             Request::Secrets => {
                 let Requester::Peer(peer) = requester else {
                     return unavailable("only nodes may send this request".into());
                 };
                 let (me, state) = (self.me, self.state.borrow().clone());
-                let files = upkeep::blocking(move || upkeep::secrets::hand_over(&state, me, peer)).await;
-                files.map_or_else(unavailable, Answer::Secrets)
+                let files =
+                    features::blocking(move || features::rebuild::secrets::hand_over(&state, me, peer)).await;
+                files.map_or_else(|error| unavailable(error.to_string()), Answer::Secrets)
             }
             Request::Survey(_) | Request::Inspect | Request::Forecast => {
                 unavailable("only operators may send this request".into())
@@ -114,7 +117,7 @@ impl Admin {
     }
 
     /// For tasks that ask this node for its status, or a peer for anything.
-    pub(super) fn asker(&self) -> upkeep::Ask {
+    pub(super) fn asker(&self) -> features::Ask {
         let admin = self.clone();
         Arc::new(move |node, request| {
             let admin = admin.clone();
@@ -122,8 +125,7 @@ impl Admin {
                 if node == admin.me {
                     return admin.status().await;
                 }
-                let passed =
-                    rpc::forward(&*admin.carrier, node, (&request, admin.version()), STATUS_DEADLINE);
+                let passed = rpc::forward(&*admin.carrier, node, &request, admin.version(), STATUS_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
             })
         })
@@ -161,7 +163,7 @@ impl Admin {
             (Ok(()), Ok(Ok(mut status))) => {
                 status.transport = self.carrier.seen();
                 status.rungs = self.levels.borrow().clone();
-                status.rungs.extend_from_slice(&self.missing_files.borrow());
+                status.rungs.extend_from_slice(&self.links.missing_files.borrow());
                 status.vendor.clone_from(&self.vendor);
                 Answer::Status(status)
             }

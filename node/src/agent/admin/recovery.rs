@@ -22,8 +22,8 @@ use stead_proto::state::State;
 use super::{Admin, unavailable};
 use crate::agent::error::{AgentError, RejoinSteps};
 use crate::agent::peers::state_sync::MEMORIES_KEY;
-use crate::clock;
-use crate::config::Config;
+use crate::base::clock;
+use crate::base::config::Config;
 use crate::consensus::{
     ConsensusError, LogRecovery, LogRecoveryOutcome, has_begun, is_log_recovered, regroup,
 };
@@ -155,7 +155,8 @@ fn shown_by(node: NodeId, status: &Status) -> Option<Memory> {
 pub(crate) fn resume(
     store: &dyn Store,
     config: &Config,
-    (cluster, me): (ClusterId, NodeId),
+    cluster: ClusterId,
+    me: NodeId,
 ) -> Result<Option<Recovery>, AgentError> {
     let Some(bytes) = store.get(Tree::Meta, RECOVERY_KEY.as_bytes()).map_err(failed)? else {
         return Ok(None);

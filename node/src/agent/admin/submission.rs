@@ -96,8 +96,7 @@ impl Admin {
         match self.consensus.status().leader.map(NodeId) {
             Some(leader) if leader != self.me => {
                 let request = Request::Submit(signed);
-                let request = (&request, self.version());
-                let passed = rpc::forward(&*self.carrier, leader, request, FORWARD_DEADLINE);
+                let passed = rpc::forward(&*self.carrier, leader, &request, self.version(), FORWARD_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
             }
             Some(_) | None => self.submit(Requester::Peer(self.me), signed).await,
@@ -146,8 +145,8 @@ impl Admin {
     /// Forwards the command to the leader and verifies the answer.
     async fn through(&self, leader: NodeId, signed: &Signed<Order>) -> Attempt {
         let request = Request::Submit(signed.clone());
-        let request = (&request, self.version());
-        let mut passed = std::pin::pin!(rpc::forward(&*self.carrier, leader, request, FORWARD_DEADLINE));
+        let mut passed =
+            std::pin::pin!(rpc::forward(&*self.carrier, leader, &request, self.version(), FORWARD_DEADLINE));
         let answer = match timeout(WITNESS_AFTER, &mut passed).await {
             Ok(answer) => answer,
             Err(_) => {
@@ -234,7 +233,7 @@ impl Admin {
             let (carrier, request) = (self.carrier.clone(), Request::Witness(signed.clone()));
             let version = self.version();
             tokio::spawn(async move {
-                let seen = rpc::forward(&*carrier, voter, (&request, version), FORWARD_DEADLINE).await;
+                let seen = rpc::forward(&*carrier, voter, &request, version, FORWARD_DEADLINE).await;
                 tracing::debug!(%voter, ?seen, "asked a voter to submit a pending command");
             });
         }

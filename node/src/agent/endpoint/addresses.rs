@@ -4,7 +4,7 @@ use crate::vip::own_addresses;
 use crate::vip::rtnl::RtnlError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use stead_proto::forward::Serve;
+use stead_proto::features::forwarding::Serve;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::site::{Driver, EndpointSpec};
 use stead_proto::state::State;

@@ -23,8 +23,8 @@ use super::addresses::{has_address, is_gated};
 use super::driver_queue::{self, DriverHandle, DriverJob, DriverJobs};
 use super::exec;
 use super::routing::Routing;
-use super::routing::router::Context;
-use crate::clock;
+use super::routing::router::RoutingInputs;
+use crate::base::clock;
 use crate::log_events;
 use crate::vip::Vip;
 use crate::vip::announce::Announcer;
@@ -66,13 +66,23 @@ struct Served {
     announced_at: Instant,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("there is no uplink to put the address on: set `uplink` in agent.toml")]
+    NoUplink,
+    #[error(transparent)]
+    Address(#[from] crate::vip::rtnl::RtnlError),
+    #[error(transparent)]
+    Exec(exec::Error),
+}
+
 /// Starts the thread. Without an uplink, only `exec` endpoints can be moved. The returned future completes
 /// when the thread ends; the agent must then exit, or it would hold endpoints without serving them.
 pub(crate) fn start(
     uplink: Option<&Link>,
     vip: Option<Vip>,
     coarse_gate: bool,
-    context: Context,
+    context: RoutingInputs,
 ) -> std::io::Result<(DriverHandle, JoinHandle<()>, impl Future<Output = ()> + use<>)> {
     let ((handle, jobs), events) = (driver_queue::channel(), context.events.clone());
     // If the address lifetime serves as the gate, it must not exceed the lease.
@@ -131,7 +141,7 @@ impl Drivers {
 
     fn pause(&self) -> Duration {
         let now = clock::now();
-        let next = self.served.values().map(|s| s.next_announcement().since(now)).min();
+        let next = self.served.values().map(|served| served.next_announcement().since(now)).min();
         next.map_or(IDLE_ROUND, |span| {
             Duration::from_nanos(span.as_ns()).clamp(Duration::from_millis(1), ROUND)
         })
@@ -145,11 +155,12 @@ impl Drivers {
         let done = match &serving.spec.driver {
             Driver::Exec(command) => {
                 exec::run(command, "claim", &endpoint, &serving, || self.maintain_addresses())
+                    .map_err(Error::Exec)
             }
             _ if has_address(&serving.spec) => self.claim(&endpoint, serving.spec.address, now),
             Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => Ok(()),
         };
-        self.report_failure(&endpoint, done.err());
+        self.report_failure(&endpoint, done.err().map(|error| error.to_string()));
         tracing::info!(
             event = %log_events::ENDPOINT_TAKEN,
             %endpoint, epoch = %serving.epoch, address = %serving.spec.address,
@@ -165,11 +176,12 @@ impl Drivers {
         let done = match (&serving.spec.driver, &mut self.vip) {
             (Driver::Exec(command), _) => {
                 exec::run(command, "release", endpoint, serving, || self.maintain_addresses())
+                    .map_err(Error::Exec)
             }
             (Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_), Some(vip))
                 if has_address(&serving.spec) =>
             {
-                vip.release(serving.spec.address).map_err(|error| error.to_string())
+                vip.release(serving.spec.address).map_err(Into::into)
             }
             (Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_), _) => Ok(()),
         };
@@ -179,15 +191,15 @@ impl Drivers {
         tracing::info!(event = %log_events::ENDPOINT_RELEASED, %endpoint, epoch = %serving.epoch, "stopped serving the endpoint");
     }
 
-    fn claim(&mut self, endpoint: &Name, address: IpAddr, now: Instant) -> Result<(), String> {
+    fn claim(&mut self, endpoint: &Name, address: IpAddr, now: Instant) -> Result<(), Error> {
         let until = self.jobs.lease_end(endpoint).after(self.margin);
         let (Some(vip), Some(uplink)) = (&mut self.vip, self.uplink) else {
-            return Err("there is no uplink to put the address on: set `uplink` in agent.toml".into());
+            return Err(Error::NoUplink);
         };
         if until <= now {
             return Ok(());
         }
-        vip.claim(address, uplink, now, until).map_err(|error| error.to_string())?;
+        vip.claim(address, uplink, now, until)?;
         self.announce(address);
         Ok(())
     }
@@ -221,33 +233,33 @@ impl Drivers {
             let announce = served.announcement_due(now);
             let repaired =
                 if looks { self.repair(address, now, until) } else { self.prolong(address, now, until) };
-            if announce || repaired == Ok(true) {
+            if announce || matches!(repaired, Ok(true)) {
                 self.announce(address);
             }
             if let Err(trouble) = repaired {
-                tracing::warn!(endpoint = %name, trouble, "cannot check whether the address is still configured");
+                tracing::warn!(endpoint = %name, %trouble, "cannot check whether the address is still configured");
             }
         }
     }
 
     /// Extends the address' lifetime.
-    fn prolong(&mut self, address: IpAddr, now: Instant, until: Instant) -> Result<bool, String> {
+    fn prolong(&mut self, address: IpAddr, now: Instant, until: Instant) -> Result<bool, Error> {
         let Some(vip) = &mut self.vip else { return Ok(false) };
-        vip.extend(address, now, until.after(self.margin)).map_err(|error| error.to_string())?;
+        vip.extend(address, now, until.after(self.margin))?;
         Ok(false)
     }
 
     /// Restores the address if it was deleted, and returns whether it was.
-    fn repair(&mut self, address: IpAddr, now: Instant, until: Instant) -> Result<bool, String> {
+    fn repair(&mut self, address: IpAddr, now: Instant, until: Instant) -> Result<bool, Error> {
         let (Some(vip), Some(uplink)) = (&mut self.vip, self.uplink) else { return Ok(false) };
         let until = until.after(self.margin);
-        let gone = match vip.presence(address).map_err(|error| error.to_string())? {
+        let gone = match vip.presence(address)? {
             crate::vip::Presence::Absent => true,
             crate::vip::Presence::Ours { .. } | crate::vip::Presence::Foreign { .. } => false,
         };
         if gone {
             tracing::warn!(%address, "another program deleted the address; it was added again");
-            vip.claim(address, uplink, now, until).map_err(|error| error.to_string())?;
+            vip.claim(address, uplink, now, until)?;
         }
         Ok(gone)
     }
@@ -328,7 +340,7 @@ mod tests {
             site: Default::default(),
         };
         let (_states, states) = watch::channel(Arc::new(State::begin(ClusterId([7; 32]), &genesis)));
-        let context = Context {
+        let context = RoutingInputs {
             me: NodeId(1),
             public: Vec::new(),
             states,

@@ -11,19 +11,33 @@
 //!
 //! **Invariant.** A command that hangs is killed, and affects only its own endpoint.
 
-use std::process::{Command, Stdio};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use stead_proto::id::Name;
 use stead_proto::mesh::Serving;
-use stead_proto::time::Span;
+use tokio::process::Command;
 
-use crate::clock;
+use crate::base::program;
 use crate::service::start_failure;
 
 /// The command's timeout.
-const WITHIN: Span = Span::from_ms(10_000);
-const POLL: Duration = Duration::from_millis(10);
+const WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the command is empty")]
+    Empty,
+    /// With the cause that [`start_failure::explain`] has found.
+    #[error("{0}")]
+    Unusable(String),
+    #[error("{call}: {source}")]
+    Run { call: String, source: std::io::Error },
+    #[error("{call}: {status}")]
+    Failed { call: String, status: ExitStatus },
+    #[error("{call}: killed after {} s; make it run longer work in the background", WITHIN.as_secs())]
+    Timeout { call: String },
+}
 
 /// Runs the command to completion, calling `meanwhile` while it waits.
 pub(crate) fn run(
@@ -31,26 +45,22 @@ pub(crate) fn run(
     verb: &str,
     endpoint: &Name,
     serving: &Serving,
-    mut meanwhile: impl FnMut(),
-) -> Result<(), String> {
-    let Some((program, arguments)) = command.split_first() else { return Err("the command is empty".into()) };
-    let failed = |error: std::io::Error| format!("{program} {verb}: {error}");
-    let mut child = Command::new(program)
-        .args(arguments)
-        .args([verb, endpoint.as_str(), &serving.spec.address.to_string(), &serving.epoch.to_string()])
-        .stdin(Stdio::null())
-        .spawn()
-        .map_err(|error| start_failure::explain(program, &error).unwrap_or_else(|| failed(error)))?;
-    let end = clock::now().after(WITHIN);
-    while clock::now() < end {
-        match child.try_wait().map_err(failed)? {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(format!("{program} {verb}: {status}")),
-            None => {}
+    meanwhile: impl FnMut(),
+) -> Result<(), Error> {
+    let (name, arguments) = command.split_first().ok_or(Error::Empty)?;
+    let (mut command, call) = (Command::new(name), format!("{name} {verb}"));
+    command.args(arguments).args([
+        verb,
+        endpoint.as_str(),
+        &serving.spec.address.to_string(),
+        &serving.epoch.to_string(),
+    ]);
+    match program::run_while(&mut command, WITHIN, meanwhile) {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(Error::Failed { call, status }),
+        Err(program::Error::Timeout { .. }) => Err(Error::Timeout { call }),
+        Err(program::Error::Start { source, .. } | program::Error::Wait(source)) => {
+            Err(start_failure::explain(name, &source).map_or(Error::Run { call, source }, Error::Unusable))
         }
-        meanwhile();
-        std::thread::sleep(POLL);
     }
-    child.kill().and_then(|()| child.wait()).map_err(failed)?;
-    Err(format!("{program} {verb}: killed after {WITHIN}; make it run longer work in the background"))
 }

@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
-use stead_proto::forward::{ForwarderSeen, Forwarding, Table};
+use stead_proto::features::forwarding::{ForwarderSeen, Forwarding, Table};
 use stead_proto::limits::ADDRESSES_MAX;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::bounded_text;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::own_addresses::addresses_of_others;
-use super::routing::router::Context;
+use super::routing::router::RoutingInputs;
+use crate::base::config::Config;
+use crate::base::identity::Identity;
 use crate::companion::handle::Handle;
-use crate::config::Config;
-use crate::forwarder::Forwarder;
-use crate::identity::Identity;
+use crate::features::forwarding::Forwarder;
 use crate::kernel::divert::{Divert, Rules};
 use crate::log_events;
 use crate::vip::own_addresses;
@@ -26,14 +26,14 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) struct Supervisor {
-    context: Context,
+    context: RoutingInputs,
     forwarder: Handle<Forwarder>,
     uplink: String,
     divert: Divert,
 }
 
 impl Supervisor {
-    pub(crate) fn new(context: Context, config: &Config, identity: &Identity, instance: &str) -> Self {
+    pub(crate) fn new(context: RoutingInputs, config: &Config, identity: &Identity, instance: &str) -> Self {
         let forwarder = Handle::new(context.me, config, identity, log_events::FORWARDER_STARTED);
         Self { context, forwarder, uplink: config.uplink.clone(), divert: Divert::of(instance) }
     }
@@ -62,7 +62,11 @@ impl Supervisor {
             if seen != told {
                 told.clone_from(&seen);
                 // An error means that the core has ended.
-                let _ = self.context.events.send(Event::Forwarder(seen.map(Box::new))).await;
+                let _ = self
+                    .context
+                    .events
+                    .send(Event::Observed(Observation::Forwarder(seen.map(Box::new))))
+                    .await;
             }
         }
         std::future::pending().await
@@ -85,8 +89,11 @@ impl Supervisor {
             peers: addresses_of_others(self.context.me, &self.context.states.borrow()),
         };
         let installed = block_in_place(|| self.divert.ensure(rules));
-        let problem =
-            answer.err().map(|error| error.to_string()).or(installed.err()).map(|why| bounded_text(&why));
+        let problem = answer
+            .err()
+            .map(|error| error.to_string())
+            .or(installed.err().map(|error| error.to_string()))
+            .map(|why| bounded_text(&why));
         ForwarderSeen {
             key: self.forwarder.key,
             port,

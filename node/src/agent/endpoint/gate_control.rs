@@ -108,7 +108,7 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         };
         self.states.insert(endpoint.clone(), state);
         let opens = opened.is_ok();
-        self.report(endpoint, opened.err(), now, events);
+        self.report(endpoint, opened.err().map(|error| error.to_string()), now, events);
         opens
     }
 
@@ -136,7 +136,7 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         };
         self.states.insert(endpoint.clone(), state);
         if extends || closed {
-            self.report(endpoint, extended.err(), now, events);
+            self.report(endpoint, extended.err().map(|error| error.to_string()), now, events);
         }
         extends && was_closed
     }
@@ -177,21 +177,21 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         }
     }
 
-    fn try_open(&mut self, serving: &Serving, until: Instant) -> Result<(), String> {
+    fn try_open(&mut self, serving: &Serving, until: Instant) -> Result<(), GateError> {
         if !is_gated(&serving.spec) {
             return Ok(());
         }
-        let gate = self.gate.as_mut().ok_or("this node has no lease gate")?;
+        let gate = self.gate.as_mut().ok_or(GateError::Absent)?;
         let address = serving.spec.address;
         // Guarding may have failed when the address became known.
-        gate.watch(address).map_err(|error| error.to_string())?;
+        gate.watch(address)?;
         // New ports join a gate that is open already, so that no packet finds them closed.
         let is_opened_early = self.new_ports.end(address) && gate.set(address, until).is_ok();
         let opened = gate.bind(address, gated_ports(&serving.spec)).and_then(|()| gate.set(address, until));
         if opened.is_err() && is_opened_early {
             log_failure("close the lease gate again", gate.close(address));
         }
-        opened.map_err(|error| error.to_string())
+        opened
     }
 }
 

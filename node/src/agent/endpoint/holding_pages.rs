@@ -22,10 +22,14 @@ pub(crate) struct Pages {
     /// The last logged error per endpoint.
     logged: BTreeMap<Name, String>,
     tried: Option<Instant>,
-    pub(crate) keys: TlsKeys,
+    keys: TlsKeys,
 }
 
 impl Pages {
+    pub(crate) fn new(keys: TlsKeys) -> Self {
+        Self { keys, ..Self::default() }
+    }
+
     /// Shows or removes a page. A page whose text or ports changed is restarted.
     pub(crate) async fn set(&mut self, endpoint: Name, spec: EndpointSpec, on: bool) {
         if on && self.wanted.get(&endpoint) == Some(&spec) && self.active.contains_key(&endpoint) {
@@ -73,11 +77,12 @@ impl Pages {
             };
             match serve_everywhere(spec, &page, &self.keys).await {
                 Ok(pages) => drop(self.active.insert(endpoint.clone(), pages)),
-                Err(why) => {
+                Err(error) => {
+                    let why = error.to_string();
                     if self.logged.get(endpoint) != Some(&why) {
                         tracing::error!(
                             event = %log_events::PAGE_MISSING,
-                            %endpoint, why, "cannot show the error page"
+                            %endpoint, %why, "cannot show the error page"
                         );
                         self.logged.insert(endpoint.clone(), why);
                     }
@@ -109,19 +114,27 @@ impl Pages {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Addresses(#[from] crate::vip::rtnl::RtnlError),
+    #[error(transparent)]
+    Page(#[from] crate::holding::HoldingError),
+}
+
 /// Serves the page at the endpoint's address, or at this host's addresses if it has none.
 async fn serve_everywhere(
     spec: &EndpointSpec,
     page: &Page,
     keys: &TlsKeys,
-) -> Result<Vec<HoldingPage>, String> {
+) -> Result<Vec<HoldingPage>, Error> {
     let mut pages = Vec::new();
-    for address in arrivals(spec).map_err(|error| error.to_string())? {
+    for address in arrivals(spec)? {
         match serve_with_tls(address, &spec.ports, page, keys).await {
             Ok(page) => pages.push(page),
             Err(error) => {
                 stop(pages).await;
-                return Err(error.to_string());
+                return Err(error.into());
             }
         }
     }

@@ -13,6 +13,7 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use tokio::sync::watch;
 
+use crate::kernel::KernelError;
 use crate::kernel::host_addresses::HostAddresses;
 use crate::kernel::reset_rule::ResetRule;
 use crate::vip::own_addresses;
@@ -35,17 +36,19 @@ pub(crate) async fn run(
             let friends = if is_named { addresses_of_others(me, &state) } else { BTreeSet::new() };
             let done = tokio::task::spawn_blocking(move || {
                 let done = if is_named {
-                    let own = own_addresses().map_err(|error| error.to_string());
-                    own.and_then(|own| table.follow(&own, &friends)).and_then(|()| refusal.ensure_installed())
+                    let own = own_addresses().map_err(KernelError::from);
+                    own.and_then(|own| table.follow(&own, &friends))
+                        .and_then(|()| Ok(refusal.ensure_installed()?))
                 } else {
                     table.follow(&BTreeSet::new(), &friends)
                 };
+                let done = done.map_err(|error| error.to_string());
                 (table, refusal, done)
             });
             let Ok((table, again, done)) = done.await else { return std::future::pending().await };
             (host_addresses, refusal) = (Some(table), again);
             if let Some(why) = done.as_ref().err().filter(|why| told.as_ref() != Some(*why)) {
-                tracing::error!(why, "cannot protect the ports of endpoints that use DNS");
+                tracing::error!(%why, "cannot protect the ports of endpoints that use DNS");
             }
             told = done.err();
         }

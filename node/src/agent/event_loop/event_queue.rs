@@ -11,7 +11,7 @@ use stead_proto::mesh::Event;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use crate::transport::Datagram;
 
 /// A more distant deadline is rechecked after this time.
@@ -99,7 +99,7 @@ async fn sleep_until(clock: &dyn Clock, deadline: Instant) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::MachineClock;
+    use crate::base::clock::MachineClock;
     use bytes::Bytes;
     use stead_proto::id::NodeId;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::thread::JoinHandle;
 
-use crate::sys;
+use crate::base::sys;
 
 /// Above every ordinary thread, below the kernel's own.
 const PRIORITY: u8 = 20;

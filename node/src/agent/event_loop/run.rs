@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use stead_proto::forward::Forwarding;
+use stead_proto::features::forwarding::Forwarding;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving, Task};
 use stead_proto::roster::Member;
@@ -31,7 +31,7 @@ use crate::agent::endpoint::new_ports::planned;
 use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use crate::log_events;
 use crate::transport::Directory;
 
@@ -159,7 +159,7 @@ impl EventLoop {
                         self.systemd.joined();
                     }
                     let dropped = self.worker.give(task);
-                    news.extend(dropped.map(|ticket| Event::Proposed { ticket, done: false }));
+                    news.extend(dropped.map(|proposal| Event::Proposed { proposal, done: false }));
                 }
             }
         }

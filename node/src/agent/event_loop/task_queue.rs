@@ -32,7 +32,7 @@ impl TaskQueue {
         !self.waiting.is_empty()
     }
 
-    /// Queues a task. If it is a proposal and was dropped, returns its ticket.
+    /// Queues a task. If it is a proposal and was dropped, returns its proposal.
     pub(crate) fn give(&mut self, task: Task) -> Option<u64> {
         self.retry();
         let task = match self.waits() {
@@ -44,7 +44,7 @@ impl TaskQueue {
         };
         tracing::warn!("tasks of the agent are delayed, because the system is slow");
         match task {
-            Task::Propose { ticket, .. } => return Some(ticket),
+            Task::Propose { proposal, .. } => return Some(proposal),
             // Safe to drop: the core issues these repeatedly.
             Task::Check(_)
             | Task::CheckAccess(_)
@@ -52,7 +52,7 @@ impl TaskQueue {
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }
             | Task::DatabasePeers(_)
-            | Task::Rebuild
+            | Task::ReloadState
             | Task::Campaign { .. }
             | Task::SetMembership { .. }
             | Task::AcceptTerm { .. } => {}
@@ -104,7 +104,7 @@ mod tests {
     use stead_proto::memory::Memories;
     use tokio::sync::mpsc::channel;
 
-    fn propose(ticket: u64) -> Task {
+    fn propose(proposal: u64) -> Task {
         let command = stead_proto::command::Command::Note {
             matter: stead_proto::incident::IncidentKind::Voters,
             text: String::new(),
@@ -112,7 +112,7 @@ mod tests {
             unix_ms: 0,
             remark: None,
         };
-        Task::Propose { ticket, command: Box::new(command) }
+        Task::Propose { proposal, command: Box::new(command) }
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
             task_queue.retry();
         }
         assert!(
-            matches!(arrived[..], [Task::Propose { ticket: 1, .. }, Task::StoreMemories(_), Task::Join]),
+            matches!(arrived[..], [Task::Propose { proposal: 1, .. }, Task::StoreMemories(_), Task::Join]),
             "{arrived:?}"
         );
         assert!(!task_queue.waits());
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn a_waiting_fence_is_replaced_only_by_one_for_the_same_node() {
         let fence = |node| {
-            Task::Fence(stead_proto::fence::FenceOrder {
+            Task::Fence(stead_proto::features::fence::FenceOrder {
                 node: stead_proto::id::NodeId(node),
                 epoch: 1,
                 command: Vec::new(),

@@ -7,15 +7,15 @@ use std::time::Duration;
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::dns::Dns;
-use stead_proto::fence::FenceOrder;
-use stead_proto::host::bans::Bans;
+use stead_proto::features::access::AccessCheck;
+use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::notify::{Notification, Undelivered};
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Event, StoredIsolation, Task};
-use stead_proto::notify::{Notification, Undelivered};
-use stead_proto::outside::{AccessCheck, ExternalCheck};
+use stead_proto::outside::ExternalCheck;
 use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
@@ -23,13 +23,11 @@ use tokio::sync::{mpsc, watch};
 use crate::agent::endpoint::holding_pages::Pages;
 use crate::agent::stored::history::HistoryFile;
 use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
-use crate::certificates::Claims;
-use crate::clock;
+use crate::base::clock;
+use crate::base::identity::Identity;
 use crate::consensus::Consensus;
-use crate::database::Peers;
-use crate::identity::Identity;
-use crate::log_events;
-use crate::{dns, fence, notify, outside, service};
+use crate::features::{Links, fence, notify};
+use crate::{dns, log_events, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
 /// How long fencing may take: providers are slow, and another node tries a little later.
@@ -45,9 +43,7 @@ pub(crate) struct Worker {
     /// When the agent had read its store.
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
-    pub(crate) certificate_claims: Claims,
-    pub(crate) database_peers: watch::Sender<Peers>,
-    pub(crate) bans: watch::Sender<Bans>,
+    pub(crate) links: Links,
     /// For logins to the other servers. `None` in simulations, which have no sshd.
     pub(crate) identity: Option<Identity>,
     pub(crate) history_file: HistoryFile,
@@ -68,17 +64,19 @@ impl Worker {
                 Err(_) => continue,
             };
             match task {
-                Task::Propose { ticket, command } => self.propose(ticket, *command),
+                Task::Propose { proposal, command } => self.propose(proposal, *command),
                 Task::Campaign { highest_term } => self.campaign(highest_term),
-                Task::Rebuild => self.rebuild(),
+                Task::ReloadState => self.reload_state(),
                 Task::Check(check) => self.run_check(check),
                 Task::CheckAccess(check) => self.check_access(check),
                 Task::Notify(notification) => self.notify(*notification),
-                Task::RememberCertificate { node, claim } => self.certificate_claims.offer(node, *claim),
-                Task::DatabasePeers(peers) => {
-                    self.database_peers.send_if_modified(|all| all.update(peers));
+                Task::RememberCertificate { node, claim } => {
+                    self.links.certificate_claims.offer(node, *claim)
                 }
-                Task::Ban(bans) => drop(self.bans.send_replace(bans)),
+                Task::DatabasePeers(peers) => {
+                    self.links.database_peers.send_if_modified(|all| all.update(peers));
+                }
+                Task::Ban(bans) => drop(self.links.bans.send_replace(bans)),
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {
@@ -144,7 +142,8 @@ impl Worker {
     /// Stores this machine's identity, so that a cloned disk can be detected.
     fn remember_machine(&self) {
         let (consensus, machine) = (self.consensus.clone(), self.machine);
-        let Some(bytes) = machine.and_then(|it| codec::encode(&it, COMMAND_FRAME_BYTES_MAX).ok()) else {
+        let Some(bytes) = machine.and_then(|machine| codec::encode(&machine, COMMAND_FRAME_BYTES_MAX).ok())
+        else {
             return;
         };
         tokio::spawn(async move {
@@ -154,13 +153,13 @@ impl Worker {
         });
     }
 
-    fn propose(&self, ticket: u64, command: Command) {
+    fn propose(&self, proposal: u64, command: Command) {
         let (consensus, events) = (self.consensus.clone(), self.events.clone());
         let version = self.states.borrow().version;
         tokio::spawn(async move {
             #[cfg(feature = "hostile")]
             if crate::agent::hostile::censor().is_some() {
-                let _ = events.send(Event::Proposed { ticket, done: false }).await;
+                let _ = events.send(Event::Proposed { proposal, done: false }).await;
                 return;
             }
             let done = match command.encode_for(version) {
@@ -176,7 +175,7 @@ impl Worker {
                     }
                 },
             };
-            let _ = events.send(Event::Proposed { ticket, done }).await;
+            let _ = events.send(Event::Proposed { proposal, done }).await;
         });
     }
 
@@ -251,9 +250,12 @@ impl Worker {
             let ran = if command.is_empty() {
                 None
             } else {
-                service::run_to_end(&command, FENCE_WITHIN).await.err()
+                service::run_to_end(&command, FENCE_WITHIN).await.err().map(|error| error.to_string())
             };
-            let asked = steps.await.unwrap_or_else(|error| Err(error.to_string())).err();
+            let asked = match steps.await {
+                Ok(done) => done.err().map(|error| error.to_string()),
+                Err(crashed) => Some(crashed.to_string()),
+            };
             let failed = ran.into_iter().chain(asked).reduce(|one, other| format!("{one}; {other}"));
             if let Some(why) = &failed {
                 tracing::error!(
@@ -265,12 +267,12 @@ impl Worker {
         });
     }
 
-    fn rebuild(&self) {
+    fn reload_state(&self) {
         let consensus = self.consensus.clone();
         tokio::spawn(async move {
-            match consensus.rebuild().await {
+            match consensus.reload_state().await {
                 Ok(from) => tracing::warn!(
-                    event = %log_events::STATE_REBUILT, from,
+                    event = %log_events::STATE_RELOADED, from,
                     "this server's data differed from that of most others, and was replaced by theirs"
                 ),
                 Err(error) => {

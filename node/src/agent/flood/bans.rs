@@ -50,7 +50,7 @@ fn texts(path: &Path) -> Vec<String> {
     files
         .iter()
         .filter_map(|file| fs::read(file).ok())
-        .map(|it| String::from_utf8_lossy(&it).into())
+        .map(|bytes| String::from_utf8_lossy(&bytes).into())
         .collect()
 }
 

@@ -30,7 +30,7 @@ use super::control::FloodControl;
 use super::dead_man_timer::DeadManTimer;
 use super::sensor_reader::SensorReader;
 use crate::agent::records_file::RecordsFile;
-use crate::clock;
+use crate::base::clock;
 use crate::flood::sensors::sockets;
 use crate::flood::syn_limit::limiter::Counters;
 
@@ -205,7 +205,7 @@ impl MonitorLoop {
             self.keep();
             if at.since(self.gave_back_at) >= GIVE_BACK_EVERY {
                 self.gave_back_at = at;
-                crate::sys::give_back_memory();
+                crate::base::sys::give_back_memory();
             }
         }
         self.tell(at, actions.urgent);

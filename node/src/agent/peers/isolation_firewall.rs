@@ -69,7 +69,7 @@ pub(crate) async fn run(
                 Ok(Err(_)) if dropped.as_ref() == Some(&wanted) => {}
                 Ok(Err(why)) => tracing::warn!(
                     ?wanted,
-                    why,
+                    %why,
                     "cannot block isolated servers in the firewall; their keys are still refused"
                 ),
                 Err(_) => tracing::error!("cannot set the firewall rules for isolated servers"),
@@ -159,7 +159,7 @@ async fn rules_exist(table: &str, wanted: &Wanted) -> bool {
     let (table, wanted) = (table.to_owned(), wanted.clone());
     let listed = tokio::task::spawn_blocking(move || {
         let listed = nft::list(&["list", "table", "inet", &table])?;
-        Ok::<bool, String>(wanted.addresses.keys().all(|address| listed.contains(&address.to_string())))
+        Ok::<bool, nft::Error>(wanted.addresses.keys().all(|address| listed.contains(&address.to_string())))
     });
     listed.await.is_ok_and(|listed| listed.unwrap_or_default())
 }
@@ -196,7 +196,7 @@ fn table(instance: &str) -> String {
     nft::table_name("outcasts", instance)
 }
 
-fn put(table: &str, wanted: &Wanted) -> Result<(), String> {
+fn put(table: &str, wanted: &Wanted) -> Result<(), nft::Error> {
     if !wanted.addresses.is_empty() {
         return nft::run(&ruleset(table, wanted));
     }

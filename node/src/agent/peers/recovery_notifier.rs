@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::rpc;
+use crate::base::identity::Identity;
 use crate::consensus::{Consensus, Role};
-use crate::identity::Identity;
 use crate::transport::{AdminClient, Transport};
 
 /// The timeout for one connection attempt or request.
@@ -77,8 +77,7 @@ impl RecoveryNotifier {
             latest.followers.iter().copied().filter(|node| is_there(node) && !told.contains(node)).collect();
         for node in untold {
             let request = Request::Recover(latest.order.clone());
-            if let Ok(answer) = rpc::forward(&self.transport, node, (&request, state.version), TIMEOUT).await
-            {
+            if let Ok(answer) = rpc::forward(&self.transport, node, &request, state.version, TIMEOUT).await {
                 tracing::info!(%node, ?answer, "another server was informed of the recovery");
                 told.insert(node);
             }
@@ -106,7 +105,7 @@ impl RecoveryNotifier {
             let mut lost: Vec<&Member> = recovered.lost.iter().collect();
             // First try the node that had this address.
             lost.sort_by_key(|lost| {
-                !lost.addresses.iter().any(|at| rejected_at.is_some_and(|k| k.ip() == at.ip()))
+                !lost.addresses.iter().any(|at| rejected_at.is_some_and(|rejected| rejected.ip() == at.ip()))
             });
             for lost in lost {
                 let addresses = rejected_at.map_or_else(|| lost.addresses.clone(), |at| vec![at]);

@@ -13,9 +13,8 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 use super::carrier::Carrier;
-use crate::bulk;
 use crate::consensus::{RaftClient, RaftClientError};
-use crate::transport::CallError;
+use crate::transport::{CallError, bulk};
 
 const CONSENSUS: u8 = 0;
 const ADMIN: u8 = 1;
@@ -52,7 +51,8 @@ impl<'a> PeerRequest<'a> {
 pub(crate) async fn forward(
     carrier: &dyn Carrier,
     to: NodeId,
-    (request, version): (&admin::Request, MeshVersion),
+    request: &admin::Request,
+    version: MeshVersion,
     deadline: Duration,
 ) -> Result<admin::Answer, CallError> {
     let body = codec::encode_at(version.0, request, ADMIN_FRAME_BYTES_MAX - 1).unwrap_or_default();

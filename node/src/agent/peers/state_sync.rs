@@ -21,7 +21,7 @@ use super::leadership::Leadership;
 use crate::agent::Reload;
 use crate::agent::events::{report_unhealthy, state_event};
 use crate::agent::stored::overrides::Overrides;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 use crate::consensus::{Consensus, Disk, Role, Status};
 use crate::log_events;
 use crate::service::{EndpointPorts, ServiceError, ServiceEvent, Services};
@@ -81,7 +81,7 @@ pub(crate) async fn state(
         let state = overrides.view(states.borrow_and_update().clone());
         directory.replace(accepted_keys(&state));
         hints.send_replace(state.clone());
-        let probed = state.members.get(&me).is_some_and(|m| m.role != MemberRole::Witness);
+        let probed = state.members.get(&me).is_some_and(|member| member.role != MemberRole::Witness);
         let wanted = if probed { state.site.services.values().cloned().collect() } else { Vec::new() };
         let before: Vec<Name> = prober.probed();
         if let Err(error) = prober.probe(wanted, EndpointPorts::of(&state.site)).await {

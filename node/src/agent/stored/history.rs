@@ -4,8 +4,7 @@
 //! If it is unreadable, a warning is logged and the history starts empty.
 
 use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,7 +13,7 @@ use stead_proto::codec;
 use stead_proto::history::{History, HistorySample, Series};
 use stead_proto::limits::HISTORY_BYTES_MAX;
 
-use crate::clock;
+use crate::base::{clock, replace};
 
 const WRITE_EVERY: Duration = Duration::from_secs(60);
 
@@ -58,18 +57,11 @@ impl HistoryFile {
         let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = codec::encode(&*history, HISTORY_BYTES_MAX).map_err(io::Error::other);
         drop(history);
-        if let Err(error) = bytes.and_then(|bytes| self.replace(&bytes)) {
+        if let Err(error) =
+            bytes.and_then(|bytes| replace::file(&self.file, replace::PRIVATE, bytes.as_slice()))
+        {
             tracing::warn!(file = %self.file.display(), %error, "cannot write the history for reports");
         }
-    }
-
-    fn replace(&self, bytes: &[u8]) -> io::Result<()> {
-        let new = self.file.with_extension("new");
-        let mut options = fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(bytes)?;
-        drop(file);
-        fs::rename(&new, &self.file)
     }
 }
 

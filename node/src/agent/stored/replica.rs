@@ -12,7 +12,7 @@ use stead_proto::state::State;
 use tokio::sync::watch;
 
 use super::overrides::Overrides;
-use crate::consensus::{Electors, Replica, Wanted};
+use crate::consensus::{Electors, Replica, ReplicaError, Wanted};
 
 /// The one writer of the state.
 #[derive(Debug)]
@@ -30,16 +30,13 @@ impl StateReplica {
 }
 
 impl StateReplica {
-    fn read(&self, index: u64, bytes: &[u8]) -> Result<State, String> {
-        let state: State = codec::decode(bytes, SNAPSHOT_BYTES_MAX).map_err(|error| error.to_string())?;
+    fn read(&self, index: u64, bytes: &[u8]) -> Result<State, ReplicaError> {
+        let state: State = codec::decode(bytes, SNAPSHOT_BYTES_MAX)?;
         if state.cluster != self.state.borrow().cluster {
-            return Err("the snapshot belongs to another mesh".into());
+            return Err(ReplicaError::OtherMesh);
         }
         if state.applied > index {
-            return Err(format!(
-                "the snapshot's state is at entry {}, but its last entry is {index}",
-                state.applied
-            ));
+            return Err(ReplicaError::Ahead { applied: state.applied, index });
         }
         Ok(state)
     }
@@ -81,17 +78,17 @@ impl Replica for StateReplica {
         codec::encode(&**self.state.borrow(), SNAPSHOT_BYTES_MAX).expect("the state is bounded")
     }
 
-    fn check(&self, index: u64, bytes: &[u8]) -> Result<(), String> {
+    fn check(&self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
         self.read(index, bytes).map(drop)
     }
 
-    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), ReplicaError> {
         let state = self.read(index, bytes)?;
         self.state.send_replace(Arc::new(state));
         Ok(())
     }
 
-    fn replay(&mut self, index: u64, bytes: &[u8], commands: &[(u64, Vec<u8>)]) -> Result<(), String> {
+    fn replay(&mut self, index: u64, bytes: &[u8], commands: &[(u64, Vec<u8>)]) -> Result<(), ReplicaError> {
         let mut state = self.read(index, bytes)?;
         for (index, command) in commands {
             state.apply(*index, command);

@@ -29,7 +29,7 @@ impl Sensors {
             None => sensor.misses(),
         };
         // On a kernel without tcx, the filter is the best that there is.
-        let could_use_tcx = flushable && crate::sys::has_tcx();
+        let could_use_tcx = flushable && crate::base::sys::has_tcx();
         let remedy = match missing {
             Some(missing) => missing.why.clone(),
             None if could_use_tcx => {

@@ -45,14 +45,16 @@ pub use kinds::{Hook, Missing, Sensor};
 pub use raw_syn_limit::RawSynLimit;
 pub use sketch::TopDestination;
 
+use crate::base::sys::now;
+use crate::instance_lock::InstanceLock;
 use crate::log_events;
-use crate::{instance_lock::InstanceLock, sys::now, vip::rtnl::Rtnl};
+use crate::vip::rtnl::Rtnl;
 use counter_delta::difference;
 use other_listeners::OtherListeners;
 use packet_counter::UplinkCounters;
 use std::{collections::BTreeSet, net::IpAddr};
 use stead_proto::{telemetry::Sample, time::Instant};
-use syn_counter_bpf::{BpfSynCounter, chain};
+use syn_counter_bpf::BpfSynCounter;
 use syn_counter_nft::NetdevCounters;
 use syn_counter_tcp::KernelCounters;
 
@@ -170,7 +172,7 @@ impl Sensors {
         match self.egress.as_mut()?.busiest_peer(now()) {
             Ok(busiest) => busiest,
             Err(why) => {
-                self.lost(Sensor::Egress, why);
+                self.lost(Sensor::Egress, why.to_string());
                 None
             }
         }

@@ -6,11 +6,10 @@ use super::{
     Hook, Sensor, Sensors, packet_counter::UplinkCounters, syn_counter_bpf::BpfSynCounter,
     syn_counter_nft::NetdevCounters, syn_counter_tcp::KernelCounters,
 };
-use crate::{
-    instance_lock::InstanceLock,
-    sys::now,
-    vip::rtnl::{Link, Rtnl, RtnlError},
-};
+use crate::base::sys::now;
+use crate::instance_lock::InstanceLock;
+use crate::kernel::KernelError;
+use crate::vip::rtnl::{Link, Rtnl, RtnlError};
 use stead_proto::time::{Instant, Span};
 
 /// How often a lost uplink is looked for, and a sensor's attachment is checked.
@@ -112,7 +111,7 @@ impl Sensors {
             Ok(link) => link,
             Err(why) => {
                 for sensor in [Sensor::Egress, Sensor::Netdev, Sensor::Uplink] {
-                    self.lost(sensor, why.clone());
+                    self.lost(sensor, why.to_string());
                 }
                 return;
             }
@@ -127,14 +126,14 @@ impl Sensors {
         if self.netdev.is_none() {
             let opened = NetdevCounters::open(&link.name, link.ifindex);
             let opened = opened.and_then(|mut counters| {
-                counters.read().map(|totals| (counters, totals)).map_err(|error| error.to_string())
+                counters.read().map(|totals| (counters, totals)).map_err(Into::into)
             });
             match opened {
                 Ok(open) => {
                     self.netdev = Some(open);
                     self.found(Sensor::Netdev);
                 }
-                Err(why) => self.lost(Sensor::Netdev, why),
+                Err(error) => self.lost(Sensor::Netdev, error.to_string()),
             }
         }
         if self.uplink.is_none() {
@@ -158,7 +157,7 @@ impl Sensors {
             return;
         };
         if let Err(why) = egress.pin(instance, ifindex) {
-            tracing::warn!(why, "SYN packets from raw sockets are limited only while this agent runs");
+            tracing::warn!(%why, "SYN packets from raw sockets are limited only while this agent runs");
             self.instance = None;
             if !egress.is_attached(&self.name, ifindex) {
                 self.egress = None;
@@ -173,7 +172,7 @@ impl Sensors {
             && let Err(why) = egress.limit_raw_syns(limit)
         {
             tracing::warn!(
-                why,
+                %why,
                 "SYN packets from raw sockets are only counted: the kernel cannot limit them"
             );
         }
@@ -184,20 +183,20 @@ impl Sensors {
             && let Err(why) = egress.follow_members(&self.members)
         {
             tracing::warn!(
-                why,
+                %why,
                 "cannot count SYNs per peer: a flood from a node of the mesh will not be attributed to it"
             );
         }
     }
 
-    fn find_uplink(&mut self) -> Result<Link, String> {
-        if self.rtnl.is_none() {
-            self.rtnl = Some(Rtnl::open().map_err(|error| error.to_string())?);
-        }
-        let rtnl = self.rtnl.as_mut().ok_or("no netlink")?;
-        let links = rtnl.links().map_err(|error| error.to_string())?;
+    fn find_uplink(&mut self) -> Result<Link, KernelError> {
+        let rtnl = match &mut self.rtnl {
+            Some(rtnl) => rtnl,
+            None => self.rtnl.insert(Rtnl::open()?),
+        };
+        let links = rtnl.links()?;
         let found = links.into_iter().find(|link| link.name == self.name);
-        found.ok_or_else(|| format!("there is no interface {}", self.name))
+        found.ok_or_else(|| KernelError::NoInterface(self.name.clone()))
     }
 
     fn open_egress(&mut self, link: &Link, now: Instant) {
@@ -225,8 +224,8 @@ impl Sensors {
                     return;
                 }
                 // The first error usually explains the second too.
-                Err(error) if why.is_empty() => why = error,
-                Err(error) => tracing::debug!(error, ?hook, "the egress sensor was not attached"),
+                Err(error) if why.is_empty() => why = error.to_string(),
+                Err(error) => tracing::debug!(%error, ?hook, "the egress sensor was not attached"),
             }
         }
         self.lock = None;

@@ -4,8 +4,8 @@
 //! **Invariant.** One link per instance. A new agent attaches its link before it removes older ones, on any
 //! interface, so there is no gap. Dropping the link removes it, unless it is [left](PinnedSensor::leave).
 
-use crate::kernel::bpffs;
 use crate::kernel::bpffs::SENSOR_LINK;
+use crate::kernel::{KernelError, bpffs};
 use aya::programs::links::{FdLink, PinnedLink};
 use std::path::PathBuf;
 
@@ -17,18 +17,17 @@ pub(super) struct PinDirectory {
 
 impl PinDirectory {
     /// Fails where there is no BPF file system that outlives this process.
-    pub(super) fn of(instance: &str, ifindex: u32) -> Result<Self, String> {
+    pub(super) fn of(instance: &str, ifindex: u32) -> Result<Self, KernelError> {
         let instance = format!("{instance}-sensor");
-        let directory = bpffs::directory(&instance, ifindex)
-            .map_err(|error| format!("/sys/fs/bpf cannot be used ({error})"))?;
+        let directory = bpffs::directory(&instance, ifindex).map_err(KernelError::Bpffs)?;
         Ok(Self { instance, directory })
     }
 
     /// Pins the attached `link`, replacing an earlier agent's.
-    pub(super) fn pin(self, link: FdLink) -> Result<PinnedSensor, String> {
+    pub(super) fn pin(self, link: FdLink) -> Result<PinnedSensor, KernelError> {
         let path = self.directory.join(SENSOR_LINK);
-        bpffs::unpin(&path).map_err(|error| error.to_string())?;
-        let link = link.pin(&path).map_err(|error| super::chain(&error))?;
+        bpffs::unpin(&path)?;
+        let link = link.pin(&path)?;
         self.sweep_others();
         Ok(PinnedSensor { place: self, link: Some(link) })
     }

@@ -19,10 +19,10 @@ impl Sensors {
         let mut kernel = None;
         let mut failed = None;
         for _ in 0..PAIR_TRIES {
-            let begun = crate::sys::now();
+            let begun = crate::base::sys::now();
             netdev = self.netdev.as_mut().map(|(counters, _)| counters.read());
             kernel = self.kernel.as_mut().map(|(counters, _)| counters.read());
-            if crate::sys::now().since(begun) <= PAIR_GAP_MAX {
+            if crate::base::sys::now().since(begun) <= PAIR_GAP_MAX {
                 break;
             }
         }
@@ -70,7 +70,7 @@ impl Sensors {
                 Some(counted)
             }
             Err(why) => {
-                self.lost(Sensor::Egress, why);
+                self.lost(Sensor::Egress, why.to_string());
                 None
             }
         }

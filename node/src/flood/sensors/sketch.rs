@@ -145,7 +145,7 @@ impl Window {
 /// The expected number of distinct items that leaves `empty` registers empty: `m (H(m) - H(empty))`.
 fn linear_count(empty: usize) -> u32 {
     const UNIT: usize = 1 << 20;
-    let sum: usize = (empty + 1..=REGISTERS).map(|k| REGISTERS * UNIT / k).sum();
+    let sum: usize = (empty + 1..=REGISTERS).map(|rank| REGISTERS * UNIT / rank).sum();
     u32::try_from((sum + UNIT / 2) / UNIT).unwrap_or(u32::MAX)
 }
 

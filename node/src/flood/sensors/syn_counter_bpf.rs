@@ -16,7 +16,8 @@ use super::{
     raw_syn_limit::{RawSynLimit, RawSynLimiter},
     sketch::{LastSecond, TopDestination, WINDOW_BYTES, Window},
 };
-use crate::sys;
+use crate::base::sys;
+use crate::kernel::KernelError;
 use crate::vip::rtnl::{Link, Rtnl};
 use aya::{
     Ebpf, EbpfLoader,
@@ -74,28 +75,25 @@ impl BpfSynCounter {
         hook: Hook,
         forged: Option<&RawSynLimit>,
         now: Instant,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, KernelError> {
         if !uplink.ethernet {
-            return Err(format!("{} is not an Ethernet interface", uplink.name));
+            return Err(KernelError::NotEthernet(uplink.name.clone()));
         }
         let mut object = EbpfLoader::new()
             .load(OBJECT)
-            .map_err(|error| format!("cannot load the sensor ({})", chain(&error)))?;
-        let mut take = |name: &str| object.take_map(name).ok_or(format!("no map {name} in the object"));
-        let mut own = LocalAddresses::new(
-            take("sensor_own")?.try_into().map_err(|error| chain(&error))?,
-            take("sensor_foreign")?.try_into().map_err(|error| chain(&error))?,
-        );
-        let raw_limit = RawSynLimiter::new(
-            take("sensor_limit")?.try_into().map_err(|error| chain(&error))?,
-            take("sensor_spared")?.try_into().map_err(|error| chain(&error))?,
-        );
-        let members = take("sensor_members")?.try_into().map_err(|error| chain(&error))?;
-        own.refresh(rtnl, now, 0).map_err(|error| error.to_string())?;
+            .map_err(|error| KernelError::Load { what: "sensor", source: error.into() })?;
+        let mut take =
+            |name: &str| object.take_map(name).ok_or_else(|| KernelError::NotInObject(name.into()));
+        let mut own =
+            LocalAddresses::new(take("sensor_own")?.try_into()?, take("sensor_foreign")?.try_into()?);
+        let raw_limit =
+            RawSynLimiter::new(take("sensor_limit")?.try_into()?, take("sensor_spared")?.try_into()?);
+        let members = take("sensor_members")?.try_into()?;
+        own.refresh(rtnl, now, 0).map_err(|error| KernelError::Bpf(error.into()))?;
         let mut sensor = Self {
-            counts: take("sensor_counts")?.try_into().map_err(|error| chain(&error))?,
-            windows: take("sensor_windows")?.try_into().map_err(|error| chain(&error))?,
-            settings: take("sensor_settings")?.try_into().map_err(|error| chain(&error))?,
+            counts: take("sensor_counts")?.try_into()?,
+            windows: take("sensor_windows")?.try_into()?,
+            settings: take("sensor_settings")?.try_into()?,
             own,
             raw_limit,
             peer_syns: PeerSynCounter::new(members, now),
@@ -109,17 +107,19 @@ impl BpfSynCounter {
             links: Vec::new(),
             pinned: None,
         };
-        sensor.write_settings().map_err(|error| chain(&error))?;
+        sensor.write_settings()?;
         if let Some(forged) = forged {
             sensor.limit_raw_syns(forged)?;
         }
         for (side, program) in SIDES {
             let link = attach(&mut sensor.object, &uplink.name, hook, side, program);
-            sensor
-                .links
-                .push(link.map_err(|why| format!("cannot attach the sensor to {} ({why})", uplink.name))?);
+            sensor.links.push(link.map_err(|error| KernelError::Attach {
+                what: "sensor",
+                uplink: uplink.name.clone(),
+                source: error.into(),
+            })?);
         }
-        sensor.last = sensor.totals().map_err(|error| chain(&error))?;
+        sensor.last = sensor.totals()?;
         Ok(sensor)
     }
 
@@ -132,13 +132,13 @@ impl BpfSynCounter {
     }
 
     /// Pins the egress program so that it survives a kill of this process. An error may leave it detached.
-    pub(super) fn pin(&mut self, instance: &str, ifindex: u32) -> Result<(), String> {
+    pub(super) fn pin(&mut self, instance: &str, ifindex: u32) -> Result<(), KernelError> {
         if self.hook == Hook::Clsact || self.pinned.is_some() {
             return Ok(());
         }
         let place = PinDirectory::of(instance, ifindex)?;
-        let link = self.links.pop().ok_or("it is not attached")?;
-        let link = link.try_into().map_err(|error| chain(&error))?;
+        let link = self.links.pop().ok_or(KernelError::NotAttached)?;
+        let link = link.try_into()?;
         self.pinned = Some(place.pin(link)?);
         Ok(())
     }
@@ -154,8 +154,8 @@ impl BpfSynCounter {
         }
     }
 
-    pub(super) fn limit_raw_syns(&mut self, limit: &RawSynLimit) -> Result<(), String> {
-        self.raw_limit.write(limit).map_err(|error| chain(&error))
+    pub(super) fn limit_raw_syns(&mut self, limit: &RawSynLimit) -> Result<(), KernelError> {
+        self.raw_limit.write(limit).map_err(Into::into)
     }
 
     /// Whether the kernel still has the raw-socket limit.
@@ -164,18 +164,18 @@ impl BpfSynCounter {
     }
 
     /// Counts inbound SYNs separately for each of these addresses.
-    pub(super) fn follow_members(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), String> {
-        self.peer_syns.follow(addresses).map_err(|error| chain(&error))
+    pub(super) fn follow_members(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
+        self.peer_syns.follow(addresses).map_err(Into::into)
     }
 
     /// The peer that sent the most SYNs since the last call, and its rate per second.
-    pub(super) fn busiest_peer(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, String> {
-        self.peer_syns.busiest(now).map_err(|error| chain(&error))
+    pub(super) fn busiest_peer(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, KernelError> {
+        self.peer_syns.busiest(now).map_err(Into::into)
     }
 
     /// The outbound counts and the number of inbound SYNs since the last call.
-    pub(super) fn read(&mut self, rtnl: &mut Rtnl, now: Instant) -> Result<(Egress, u64), String> {
-        let totals = self.totals().map_err(|error| chain(&error))?;
+    pub(super) fn read(&mut self, rtnl: &mut Rtnl, now: Instant) -> Result<(Egress, u64), KernelError> {
+        let totals = self.totals()?;
         let [
             tcp,
             raw,
@@ -198,7 +198,7 @@ impl BpfSynCounter {
             0
         });
         if syn.sum() > 0 {
-            let window = self.take_window().map_err(|error| chain(&error))?;
+            let window = self.take_window()?;
             self.recent.add(now, window);
         }
         let recent = self.recent.sum(now);
@@ -277,10 +277,10 @@ impl fmt::Debug for BpfSynCounter {
 }
 
 /// A random hash seed, so that an attacker cannot choose destinations that collide.
-fn seed() -> Result<u64, String> {
+fn seed() -> Result<u64, KernelError> {
     let mut bytes = [0; 8];
     rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())
-        .map_err(|error| error.to_string())?;
+        .map_err(std::io::Error::from)?;
     Ok(u64::from_ne_bytes(bytes))
 }
 
@@ -290,10 +290,10 @@ fn attach(
     hook: Hook,
     side: TcAttachType,
     name: &str,
-) -> Result<SchedClassifierLink, String> {
-    let program = object.program_mut(name).ok_or("not in the object")?;
-    let program: &mut SchedClassifier = program.try_into().map_err(|error| chain(&error))?;
-    program.load().map_err(|error| chain(&error))?;
+) -> Result<SchedClassifierLink, KernelError> {
+    let program = object.program_mut(name).ok_or_else(|| KernelError::NotInObject(name.into()))?;
+    let program: &mut SchedClassifier = program.try_into()?;
+    program.load()?;
     let id = match hook {
         Hook::Tcx => {
             let first = TcAttachOptions::TcxOrder(LinkOrder::first());
@@ -309,7 +309,7 @@ fn attach(
                 .or_else(|_| program.attach_with_options(uplink, side, filter()))
         }
     };
-    id.and_then(|id| program.take_link(id)).map_err(|error| chain(&error))
+    id.and_then(|id| program.take_link(id)).map_err(Into::into)
 }
 
 const fn filter() -> TcAttachOptions {
@@ -335,14 +335,4 @@ fn is_filter(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) ->
         }
         Err(_) => false,
     }
-}
-
-/// An error with all its causes, since aya's outer messages lack detail. Omits the verifier log, which only
-/// helps developers.
-pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    if let Some(ProgramError::LoadError { io_error, verifier_log }) = error.downcast_ref() {
-        tracing::debug!(%verifier_log, "the kernel's verifier refused the sensor");
-        return format!("the kernel refuses the program: {io_error}");
-    }
-    crate::kernel::bpffs::chain(error)
 }

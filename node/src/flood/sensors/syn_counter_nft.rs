@@ -12,6 +12,7 @@
 //! other table is touched. nft misses SYNs behind VLAN tags written by a packet socket; [`super::syn_counter_bpf`]
 //! counts them.
 
+use crate::kernel::KernelError;
 use crate::{
     nfnetlink::{Family, Nfnetlink},
     nft::run,
@@ -34,15 +35,15 @@ pub(super) struct NetdevCounters {
 
 impl NetdevCounters {
     /// Creates the table, or adopts an earlier run's table with its counts.
-    pub(super) fn open(uplink: &str, ifindex: u32) -> Result<Self, String> {
+    pub(super) fn open(uplink: &str, ifindex: u32) -> Result<Self, KernelError> {
         let table = format!("stead_sensor_{ifindex}");
         let script = ruleset(&table, uplink);
         if run(&script).is_err() {
             // Replace an old table that cannot be updated because its interface was renamed or replaced.
             run(&format!("{}{script}", removal(&table)))?;
         }
-        let mut counters = Self { table, kernel: Nfnetlink::open().map_err(|error| error.to_string())? };
-        counters.read().map_err(|error| format!("its counters cannot be read ({error})"))?;
+        let mut counters = Self { table, kernel: Nfnetlink::open()? };
+        counters.read().map_err(KernelError::Counters)?;
         Ok(counters)
     }
 
@@ -61,7 +62,7 @@ impl NetdevCounters {
 impl Drop for NetdevCounters {
     fn drop(&mut self) {
         if let Err(why) = run(&removal(&self.table)) {
-            tracing::debug!(why, "no nft counters to remove");
+            tracing::debug!(%why, "no nft counters to remove");
         }
     }
 }

@@ -8,6 +8,7 @@
 
 use super::rules::{self, COUNTERS, FallbackLevel, Table};
 use crate::instance_lock::InstanceLock;
+use crate::kernel::KernelError;
 use crate::nfnetlink::{Change, Nfnetlink, Set};
 use crate::nft;
 use crate::vip::rtnl::{Link, Rtnl, RtnlError};
@@ -52,7 +53,10 @@ pub enum SynLimitError {
     #[error("another agent manages the SYN limit on {0}")]
     Waiting(String),
     #[error("nft: {0}; the rules are unchanged, check `nft list ruleset`")]
-    Nft(String),
+    Nft(KernelError),
+    /// With the reason for each fallback level.
+    #[error("nft: {}; the rules are unchanged, check `nft list ruleset`", .0.join("; "))]
+    NoLevel(Vec<String>),
 }
 
 /// The SYN limit on one uplink.
@@ -285,7 +289,7 @@ impl SynLimit {
         if self.level() == FallbackLevel::None {
             return Ok(());
         }
-        nft::run(&rules::removal(&self.table)).map_err(SynLimitError::Nft)
+        nft::run(&rules::removal(&self.table)).map_err(|error| SynLimitError::Nft(error.into()))
     }
 
     /// Installs the limit at the best available fallback level. Returns why each better one failed.
@@ -300,7 +304,9 @@ impl SynLimit {
             match self.write_table() {
                 Ok(()) => return fallback_reasons,
                 // Every level needs nft, so report this only once.
-                Err(why) if why == nft::MISSING => fallback_reasons = vec![why],
+                Err(error @ KernelError::Nft(nft::Error::Missing)) => {
+                    fallback_reasons = vec![error.to_string()]
+                }
                 Err(why) => fallback_reasons.push(format!("no {level}: {why}")),
             }
         }
@@ -320,7 +326,7 @@ impl SynLimit {
                     tracing::info!(table = %orphan, "removed the SYN limit of a deleted network interface")
                 }
                 Err(why) => {
-                    tracing::warn!(table = %orphan, why, "cannot remove the SYN limit of a network interface that no longer exists")
+                    tracing::warn!(table = %orphan, %why, "cannot remove the SYN limit of a network interface that no longer exists")
                 }
             }
         }
@@ -335,7 +341,8 @@ impl SynLimit {
         if self.level() == FallbackLevel::None {
             return Ok(());
         }
-        nft::run(&format!("reset counters table {}\n", self.table)).map_err(SynLimitError::Nft)
+        nft::run(&format!("reset counters table {}\n", self.table))
+            .map_err(|error| SynLimitError::Nft(error.into()))
     }
 
     /// Follows an uplink that was renamed or recreated. nft hooks interfaces by name, and the state sets use
@@ -350,7 +357,7 @@ impl SynLimit {
         );
         if earlier.level != FallbackLevel::None {
             // The old rules would limit the next interface with that name.
-            nft::run(&rules::removal(&earlier)).map_err(SynLimitError::Nft)?;
+            nft::run(&rules::removal(&earlier)).map_err(|error| SynLimitError::Nft(error.into()))?;
         }
         if link.ifindex != self.ifindex {
             self.lock = None;
@@ -368,7 +375,7 @@ impl SynLimit {
             // As if it had not moved yet: the next call tries again.
             (self.uplink, self.ifindex) = before;
             (self.throttled, self.quarantined) = flags;
-            return Err(SynLimitError::Nft(fallback_reasons.join("; ")));
+            return Err(SynLimitError::NoLevel(fallback_reasons));
         }
         self.mark(flags)
     }
@@ -394,8 +401,8 @@ impl SynLimit {
     }
 
     /// Writes the rules, keeping an earlier table's counts and state, and records the kernel's listing.
-    fn write_table(&mut self) -> Result<(), String> {
-        let mut kernel = Nfnetlink::open().map_err(|error| error.to_string())?;
+    fn write_table(&mut self) -> Result<(), KernelError> {
+        let mut kernel = Nfnetlink::open()?;
         let script = rules::ruleset(&self.table, &self.uplink, &self.policy);
         if let Err(first) = nft::run(&script) {
             // The table cannot be updated (changed sets, renamed uplink). Replace it in one transaction and
@@ -411,20 +418,20 @@ impl SynLimit {
         }
         self.written = self.listed()?;
         (self.throttled, self.quarantined) = self.flags();
-        self.generation = kernel.generation().map_err(|error| error.to_string())?;
+        self.generation = kernel.generation()?;
         self.kernel = Some(kernel);
         Ok(())
     }
 
     /// Runs an nft script and records the new listing.
-    fn load(&mut self, script: &str) -> Result<(), String> {
+    fn load(&mut self, script: &str) -> Result<(), KernelError> {
         if self.level() == FallbackLevel::None {
             return Ok(());
         }
         nft::run(script)?;
         self.written = self.listed()?;
         if let Some(kernel) = &mut self.kernel {
-            self.generation = kernel.generation().map_err(|error| error.to_string())?;
+            self.generation = kernel.generation()?;
         }
         Ok(())
     }
@@ -443,7 +450,7 @@ impl SynLimit {
     }
 
     /// Our table without its counts and without the elements that mark a state.
-    fn listed(&self) -> Result<String, String> {
+    fn listed(&self) -> Result<String, KernelError> {
         let table = self.table.to_string();
         let words: Vec<_> = table.split(' ').collect();
         let listed = nft::list(&[&["-n", "-s", "list", "table"], &words[..]].concat())?;

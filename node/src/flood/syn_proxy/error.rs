@@ -6,7 +6,7 @@ use super::{
     cookies::CookieWarning,
     rules::{BYPASS_MAX, TABLE},
 };
-use crate::nft::MISSING;
+use crate::kernel::NftError;
 use crate::sock_diag::DiagError;
 use std::{fmt, io};
 
@@ -20,7 +20,7 @@ pub enum ProxyWarning {
     Cookies(CookieWarning),
     /// The SYN proxy is unavailable.
     NoProxy {
-        why: String,
+        why: NftError,
     },
     /// An earlier agent exited with the proxy on. It is now off.
     Abandoned {
@@ -54,9 +54,9 @@ impl ProxyWarning {
     }
 }
 
-fn no_proxy(why: &str) -> String {
-    if why == MISSING {
-        return why.into();
+fn no_proxy(why: &NftError) -> String {
+    if *why == NftError::Missing {
+        return why.to_string();
     }
     format!("no synproxy ({why}): needs a kernel with CONFIG_NFT_SYNPROXY (`modprobe nft_synproxy`)")
 }
@@ -73,7 +73,7 @@ pub enum SynProxyError {
     Crowded(usize),
     /// The kernel or nft has no synproxy.
     #[error("{why}; {COOKIES_ONLY}", why = no_proxy(.0))]
-    NoProxy(String),
+    NoProxy(NftError),
     /// A firewall drops the visitors' ACKs before they reach the proxy.
     #[error(
         "the SYN proxy was turned off because no ACK reached it: a firewall rule drops unknown ACKs \
@@ -94,7 +94,7 @@ pub enum SynProxyError {
     #[error("cannot list the open connections for the SYN proxy: {0}")]
     Connections(#[from] DiagError),
     #[error("nft failed ({0}), so the SYN proxy is unchanged: see `nft list table {TABLE}`")]
-    Nft(String),
+    Nft(NftError),
     #[error("cannot restore net.ipv4.tcp_syncookies to 0 ({0}); it stays 1, which is harmless")]
     Cookies(io::Error),
 }

@@ -258,7 +258,7 @@ impl SynProxy {
         lowered
     }
 
-    fn refused(&self, why: String) -> SynProxyError {
+    fn refused(&self, why: nft::Error) -> SynProxyError {
         match nft::check(&sample_ruleset()) {
             Ok(()) => SynProxyError::Nft(why),
             Err(why) => SynProxyError::NoProxy(why),
@@ -281,9 +281,9 @@ impl SynProxy {
         let guarded = self.guarded.len();
         // A leftover table must not keep dropping packets, even if it is damaged.
         if let Err(why) = nft::run(&rules::lowered(&self.ports())) {
-            tracing::warn!(why, "cannot end the SYN proxy of an earlier agent gracefully; it was deleted");
+            tracing::warn!(%why, "cannot end the SYN proxy of an earlier agent gracefully; it was deleted");
             if let Err(why) = nft::run(&rules::removal()) {
-                tracing::error!(why, "cannot delete the SYN proxy: run `nft delete table {TABLE}`");
+                tracing::error!(%why, "cannot delete the SYN proxy: run `nft delete table {TABLE}`");
             }
             return Some(ProxyWarning::Abandoned { guarded });
         }

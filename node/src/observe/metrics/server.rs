@@ -1,24 +1,24 @@
 //! Serves `/metrics` over HTTP to a collector on the same machine.
 //!
-//! **Invariant.** At most [`CLIENTS_MAX`] clients at once, each limited to [`CLIENT_TIME_MAX`] and
-//! [`HEAD_BYTES_MAX`]. The server never exits and nothing waits for it, so a port conflict affects only
+//! **Invariant.** At most [`CLIENTS_MAX`] clients at once, each limited to [`CLIENT_TIME_MAX`].
+//! The server never exits and nothing waits for it, so a port conflict affects only
 //! metrics.
 //!
 //! Deliberately absent: TLS and passwords. The configuration therefore allows only loopback addresses.
 
+use crate::base::http_request::Head;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 const CLIENTS_MAX: usize = 8;
 const CLIENT_TIME_MAX: Duration = Duration::from_secs(5);
-const HEAD_BYTES_MAX: usize = 4 * 1_024;
 /// The retry interval after a failed bind or accept.
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -75,21 +75,13 @@ async fn handle_connection<F: Future<Output = Option<String>>>(
     mut stream: TcpStream,
     metrics: impl Fn() -> F,
 ) -> io::Result<()> {
-    let (mut head, mut chunk) = (Vec::new(), [0; 1_024]);
-    while !head.windows(4).any(|end| end == b"\r\n\r\n") {
-        let bytes = stream.read(&mut chunk).await?;
-        head.extend_from_slice(chunk.get(..bytes).unwrap_or_default());
-        if bytes == 0 || head.len() > HEAD_BYTES_MAX {
-            return Ok(());
-        }
-    }
-    let (status, body) = match head.split(|byte| *byte == b' ' || *byte == b'?').take(2).collect::<Vec<_>>()[..]
-    {
-        [b"GET", b"/metrics"] => match metrics().await {
-            Some(text) => ("200 OK", text),
-            None => ("503 Service Unavailable", "the agent is busy: try again\n".into()),
-        },
-        _ => ("404 Not Found", "the metrics are at /metrics\n".into()),
+    let Some(head) = Head::read(&mut stream).await? else { return Ok(()) };
+    let (status, body) = if !head.is_get() || head.path() != "/metrics" {
+        ("404 Not Found", "the metrics are at /metrics\n".into())
+    } else if let Some(text) = metrics().await {
+        ("200 OK", text)
+    } else {
+        ("503 Service Unavailable", "the agent is busy: try again\n".into())
     };
     let length = body.len();
     let answer = format!(
@@ -103,6 +95,8 @@ async fn handle_connection<F: Future<Output = Option<String>>>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::http_request::HEAD_BYTES_MAX;
+    use tokio::io::AsyncReadExt as _;
 
     async fn answer(listen: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(listen).await.unwrap();
@@ -127,6 +121,6 @@ mod tests {
         {
             assert!(answer(listen, other).await.starts_with("HTTP/1.1 404 "), "{other}");
         }
-        assert_eq!(answer(listen, &"x".repeat(HEAD_BYTES_MAX + 1)).await, "");
+        assert!(answer(listen, &"x".repeat(HEAD_BYTES_MAX)).await.starts_with("HTTP/1.1 404 "));
     }
 }

@@ -2,8 +2,8 @@
 
 use super::exposition::{Kind, Value};
 use stead_proto::admin::{HandshakeRefusal, Status};
-use stead_proto::backup::BackupSeen;
-use stead_proto::database::Stage;
+use stead_proto::features::backup::BackupSeen;
+use stead_proto::features::database::Stage;
 use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::liveness::Liveness;
 use stead_proto::report::ServiceSeen;
@@ -32,136 +32,164 @@ const fn counter(name: &'static str, help: &'static str, samples: fn(&Status, Ta
 /// All but [`ANSWERS`].
 pub(super) const METRICS: &[Metric] = &[
     // The node.
-    gauge("stead_node_info", "Always 1. The labels give the node's version and role.", |s, take| {
-        let role = s.state.members.get(&s.node).map_or("", |member| member.role.as_str());
-        take(&[("version", &s.version), ("role", role)], true.into());
+    gauge("stead_node_info", "Always 1. The labels give the node's version and role.", |status, take| {
+        let role = status.state.members.get(&status.node).map_or("", |member| member.role.as_str());
+        take(&[("version", &status.version), ("role", role)], true.into());
     }),
-    gauge("stead_node_uptime_seconds", "Time since the agent started.", |s, take| {
-        take(&[], Value::Ms(s.uptime_ms));
+    gauge("stead_node_uptime_seconds", "Time since the agent started.", |status, take| {
+        take(&[], Value::Ms(status.uptime_ms));
     }),
-    gauge("stead_node_ready", "Whether the node has joined the mesh.", |s, take| {
-        take(&[], s.waiting.is_none().into());
+    gauge("stead_node_ready", "Whether the node has joined the mesh.", |status, take| {
+        take(&[], status.waiting.is_none().into());
     }),
     gauge(
         "stead_node_leads",
         "Whether the node is the leader, recently confirmed by a majority.",
-        |s, take| {
-            take(&[], (s.leader_fresh && s.own.log.leader == Some(s.node)).into());
+        |status, take| {
+            take(&[], (status.leader_fresh && status.own.log.leader == Some(status.node)).into());
         },
     ),
     gauge(
         "stead_node_follows",
         "Whether the node follows a leader that a majority recently confirmed.",
-        |s, take| {
-            take(&[], (s.leader_fresh && s.own.log.leader.is_some()).into());
+        |status, take| {
+            take(&[], (status.leader_fresh && status.own.log.leader.is_some()).into());
         },
     ),
-    gauge("stead_node_unwell", "1 for each reason why the node reports itself unhealthy.", |s, take| {
-        s.own.unwell.iter().for_each(|why| take(&[("reason", why.as_str())], true.into()));
+    gauge("stead_node_unwell", "1 for each reason why the node reports itself unhealthy.", |status, take| {
+        status.own.unwell.iter().for_each(|why| take(&[("reason", why.as_str())], true.into()));
     }),
     gauge(
         "stead_node_part_best",
         "Whether the component uses its best method (1) or a fallback (0) on this kernel.",
-        |s, take| {
-            s.rungs.iter().for_each(|level| take(&[("part", &level.part)], level.best.into()));
+        |status, take| {
+            status.rungs.iter().for_each(|level| take(&[("part", &level.part)], level.best.into()));
         },
     ),
     // Its forwarder.
-    gauge("stead_forwarder_up", "Whether the forwarder and its firewall rules work.", |s, take| {
-        s.own.forwarder.iter().for_each(|seen| take(&[], seen.problem.is_none().into()));
+    gauge("stead_forwarder_up", "Whether the forwarder and its firewall rules work.", |status, take| {
+        status.own.forwarder.iter().for_each(|seen| take(&[], seen.problem.is_none().into()));
     }),
-    gauge("stead_forwarder_peers", "Servers that the forwarder is connected to.", |s, take| {
-        s.own.forwarder.iter().for_each(|seen| take(&[], count(seen.activity.connected.len())));
+    gauge("stead_forwarder_peers", "Servers that the forwarder is connected to.", |status, take| {
+        status.own.forwarder.iter().for_each(|seen| take(&[], count(seen.activity.connected.len())));
     }),
     gauge(
         "stead_forwarder_open_connections",
         "Open connections, from visitors and from other servers.",
-        |s, take| {
-            s.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.open.into()));
+        |status, take| {
+            status.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.open.into()));
         },
     ),
-    counter("stead_forwarder_connections_total", "Forwarded connections, by result.", |s, take| {
-        let Some(all) = s.own.forwarder.as_ref().map(|seen| &seen.activity) else { return };
+    counter("stead_forwarder_connections_total", "Forwarded connections, by result.", |status, take| {
+        let Some(all) = status.own.forwarder.as_ref().map(|seen| &seen.activity) else { return };
         for (result, total) in
             [("sent", all.sent), ("received", all.received), ("failed", all.failed), ("limited", all.limited)]
         {
             take(&[("result", result)], total.into());
         }
     }),
-    counter("stead_forwarder_bytes_total", "Forwarded bytes, in both directions.", |s, take| {
-        s.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.bytes.into()));
+    counter("stead_forwarder_bytes_total", "Forwarded bytes, in both directions.", |status, take| {
+        status.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.bytes.into()));
     }),
     // This node's copy of the replicated state.
-    gauge("stead_log_term", "The node's Raft term.", |s, take| take(&[], s.own.log.term.into())),
-    gauge("stead_log_applied_index", "Index of the last applied log entry.", |s, take| {
-        take(&[], s.state.applied.into());
+    gauge("stead_log_term", "The node's Raft term.", |status, take| take(&[], status.own.log.term.into())),
+    gauge("stead_log_applied_index", "Index of the last applied log entry.", |status, take| {
+        take(&[], status.state.applied.into());
     }),
-    gauge("stead_site_version", "Version of the site configuration.", |s, take| {
-        take(&[], s.state.site_version.into())
+    gauge("stead_site_version", "Version of the site configuration.", |status, take| {
+        take(&[], status.state.site_version.into())
     }),
-    gauge("stead_voters", "Number of voters.", |s, take| take(&[], count(s.state.config.voters.len()))),
-    gauge("stead_isolated_nodes", "Number of isolated nodes.", |s, take| {
-        take(&[], count(s.state.isolations.len()))
+    gauge("stead_voters", "Number of voters.", |status, take| {
+        take(&[], count(status.state.config.voters.len()))
+    }),
+    gauge("stead_isolated_nodes", "Number of isolated nodes.", |status, take| {
+        take(&[], count(status.state.isolations.len()))
     }),
     gauge(
         "stead_incidents_open",
         "Number of open incidents. List them with `stead incidents --open`.",
-        |s, take| {
+        |status, take| {
             take(
                 &[],
-                count(s.state.incidents.iter().filter(|incident| incident.closed_unix_ms.is_none()).count()),
+                count(
+                    status
+                        .state
+                        .incidents
+                        .iter()
+                        .filter(|incident| incident.closed_unix_ms.is_none())
+                        .count(),
+                ),
             );
         },
     ),
     // Peers.
-    gauge("stead_peer_up", "Whether most observers can reach the peer.", |s, take| {
-        s.peers
-            .iter()
-            .for_each(|p| take(&[("peer", &s.state.name_of(p.node))], (p.liveness == Liveness::Up).into()));
+    gauge("stead_peer_up", "Whether most observers can reach the peer.", |status, take| {
+        status.peers.iter().for_each(|peer| {
+            take(&[("peer", &status.state.name_of(peer.node))], (peer.liveness == Liveness::Up).into())
+        });
     }),
-    gauge("stead_peer_silence_seconds", "Time since the last message from the peer.", |s, take| {
-        for (peer, reach) in &s.own.reach {
-            take(&[("peer", &s.state.name_of(*peer))], Value::Ms(reach.heard_ms_ago.into()));
+    gauge("stead_peer_silence_seconds", "Time since the last message from the peer.", |status, take| {
+        for (peer, reach) in &status.own.reach {
+            take(&[("peer", &status.state.name_of(*peer))], Value::Ms(reach.heard_ms_ago.into()));
         }
     }),
-    gauge("stead_peer_round_trip_seconds", "Round-trip time to the peer.", |s, take| {
-        for (peer, reach) in s.own.reach.iter().filter(|(_, reach)| reach.rtt_us > 0) {
-            take(&[("peer", &s.state.name_of(*peer))], Value::Us(reach.rtt_us.into()));
+    gauge("stead_peer_round_trip_seconds", "Round-trip time to the peer.", |status, take| {
+        for (peer, reach) in status.own.reach.iter().filter(|(_, reach)| reach.rtt_us > 0) {
+            take(&[("peer", &status.state.name_of(*peer))], Value::Us(reach.rtt_us.into()));
         }
     }),
     // Endpoints and services.
     gauge(
         "stead_endpoint_serving",
         "Whether the node serves the endpoint. The sum over all nodes never exceeds 1.",
-        |s, take| {
-            s.endpoints
-                .iter()
-                .for_each(|e| take(&[("endpoint", e.name.as_str())], e.serving.is_some().into()));
+        |status, take| {
+            status.endpoints.iter().for_each(|endpoint| {
+                take(&[("endpoint", endpoint.name.as_str())], endpoint.serving.is_some().into())
+            });
         },
     ),
-    gauge("stead_endpoint_lease_seconds", "Time left on the node's lease for the endpoint.", |s, take| {
-        let serving = s.endpoints.iter().filter_map(|e| Some((&e.name, e.serving?.1)));
-        serving.for_each(|(name, ms)| take(&[("endpoint", name.as_str())], Value::Ms(ms)));
-    }),
+    gauge(
+        "stead_endpoint_lease_seconds",
+        "Time left on the node's lease for the endpoint.",
+        |status, take| {
+            let serving =
+                status.endpoints.iter().filter_map(|endpoint| Some((&endpoint.name, endpoint.serving?.1)));
+            serving.for_each(|(name, ms)| take(&[("endpoint", name.as_str())], Value::Ms(ms)));
+        },
+    ),
     gauge(
         "stead_endpoint_plan_index",
         "Index of the plan under which the node serves the endpoint. It changes after a move.",
-        |s, take| {
-            let serving = s.endpoints.iter().filter_map(|e| Some((&e.name, e.serving?.0)));
+        |status, take| {
+            let serving =
+                status.endpoints.iter().filter_map(|endpoint| Some((&endpoint.name, endpoint.serving?.0)));
             serving.for_each(|(name, epoch)| take(&[("endpoint", name.as_str())], epoch.plan.into()));
         },
     ),
-    gauge("stead_endpoint_ready", "Whether the endpoint's services are healthy on the node.", |s, take| {
-        s.endpoints.iter().for_each(|e| take(&[("endpoint", e.name.as_str())], e.ready.into()));
-    }),
-    gauge("stead_endpoint_holding_page", "Whether the node shows visitors the error page.", |s, take| {
-        s.endpoints.iter().for_each(|e| take(&[("endpoint", e.name.as_str())], e.holding_page.into()));
-    }),
+    gauge(
+        "stead_endpoint_ready",
+        "Whether the endpoint's services are healthy on the node.",
+        |status, take| {
+            status
+                .endpoints
+                .iter()
+                .for_each(|endpoint| take(&[("endpoint", endpoint.name.as_str())], endpoint.ready.into()));
+        },
+    ),
+    gauge(
+        "stead_endpoint_holding_page",
+        "Whether the node shows visitors the error page.",
+        |status, take| {
+            status.endpoints.iter().for_each(|endpoint| {
+                take(&[("endpoint", endpoint.name.as_str())], endpoint.holding_page.into())
+            });
+        },
+    ),
     gauge(
         "stead_service_healthy",
         "Whether the service is healthy on the node. Absent until enough health checks have run.",
-        |s, take| {
-            for (name, seen) in &s.own.services {
+        |status, take| {
+            for (name, seen) in &status.own.services {
                 let healthy = match seen {
                     ServiceSeen::Unknown => continue,
                     ServiceSeen::Healthy => true,
@@ -175,53 +203,56 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_syn_out",
         "Outgoing connection attempts in the last second, including dropped ones.",
-        |s, take| {
-            take(&[], s.own.traffic.out.syn.into());
+        |status, take| {
+            take(&[], status.own.traffic.out.syn.into());
         },
     ),
     gauge(
         "stead_syn_out_cut",
         "Outgoing connection attempts that the SYN limit dropped in the last second.",
-        |s, take| {
-            take(&[], s.own.traffic.out.cut.into());
+        |status, take| {
+            take(&[], status.own.traffic.out.cut.into());
         },
     ),
     gauge(
         "stead_syn_out_unanswered",
         "Outgoing connection attempts in the last second that were sent but not answered.",
-        |s, take| {
-            take(&[], s.own.traffic.out.unanswered.into());
+        |status, take| {
+            take(&[], status.own.traffic.out.unanswered.into());
         },
     ),
-    gauge("stead_syn_in", "Incoming connection attempts in the last second.", |s, take| {
-        take(&[], s.own.traffic.inbound.syn.into());
+    gauge("stead_syn_in", "Incoming connection attempts in the last second.", |status, take| {
+        take(&[], status.own.traffic.inbound.syn.into());
     }),
     gauge(
         "stead_syn_in_queue_full",
         "Incoming connection attempts in the last second that found the queue full.",
-        |s, take| {
-            take(&[], s.own.traffic.inbound.queue_full.into());
+        |status, take| {
+            take(&[], status.own.traffic.inbound.queue_full.into());
         },
     ),
-    gauge("stead_flood_out", "Whether the node is sending a SYN flood.", |s, take| {
-        take(&[], s.own.traffic.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none()).into());
+    gauge("stead_flood_out", "Whether the node is sending a SYN flood.", |status, take| {
+        take(
+            &[],
+            status.own.traffic.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none()).into(),
+        );
     }),
-    gauge("stead_flood_in", "Whether the node is receiving a SYN flood.", |s, take| {
-        take(&[], s.own.traffic.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()).into());
+    gauge("stead_flood_in", "Whether the node is receiving a SYN flood.", |status, take| {
+        take(&[], status.own.traffic.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()).into());
     }),
     gauge(
         "stead_throttled",
         "Whether the SYN limit is throttling the node's outgoing connections.",
-        |s, take| {
-            take(&[], (s.own.traffic.posture == ThrottleState::Throttled).into());
+        |status, take| {
+            take(&[], (status.own.traffic.posture == ThrottleState::Throttled).into());
         },
     ),
     // TLS certificates.
     gauge(
         "stead_certificate_expiry_timestamp_seconds",
         "When the node's certificate expires. 0 if it has none.",
-        |s, take| {
-            for seen in &s.own.certificates {
+        |status, take| {
+            for seen in &status.own.certificates {
                 take(&[("certificate", seen.name.as_str())], seen.expires_unix_s.unwrap_or_default().into());
             }
         },
@@ -229,8 +260,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_certificate_problem",
         "Whether the certificate needs attention. `stead doctor` says why.",
-        |s, take| {
-            for seen in &s.own.certificates {
+        |status, take| {
+            for seen in &status.own.certificates {
                 take(&[("certificate", seen.name.as_str())], seen.problem().is_some().into());
             }
         },
@@ -239,29 +270,34 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_database_primary",
         "Whether the node is the primary of the database, and serves it.",
-        |s, take| {
-            for (name, seen) in s.own.databases.iter().flat_map(|all| &all.copies) {
+        |status, take| {
+            for (name, seen) in status.own.databases.iter().flat_map(|all| &all.copies) {
                 take(&[("database", name.as_str())], (seen.stage == Stage::Primary).into());
             }
         },
     ),
-    gauge("stead_database_synchronous_copies", "Copies that have every acknowledged commit.", |s, take| {
-        for (name, record) in &s.state.databases {
-            take(&[("database", name.as_str())], count(record.synced.len()));
-        }
-    }),
+    gauge(
+        "stead_database_synchronous_copies",
+        "Copies that have every acknowledged commit.",
+        |status, take| {
+            for (name, record) in &status.state.databases {
+                take(&[("database", name.as_str())], count(record.synced.len()));
+            }
+        },
+    ),
     gauge(
         "stead_database_problem",
         "Whether the node's copy needs attention. `stead status` says why.",
-        |s, take| {
-            for (name, seen) in s.own.databases.iter().flat_map(|all| &all.copies) {
+        |status, take| {
+            for (name, seen) in status.own.databases.iter().flat_map(|all| &all.copies) {
                 take(&[("database", name.as_str())], seen.problem.is_some().into());
             }
         },
     ),
     // Directories.
-    gauge("stead_files_waiting", "Changes of other nodes that the node has yet to copy.", |s, take| {
-        s.own
+    gauge("stead_files_waiting", "Changes of other nodes that the node has yet to copy.", |status, take| {
+        status
+            .own
             .files
             .iter()
             .for_each(|(name, seen)| take(&[("files", name.as_str())], u64::from(seen.waiting).into()));
@@ -269,8 +305,9 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_files_problem",
         "Whether the node's directory needs attention. `stead status` says why.",
-        |s, take| {
-            s.own
+        |status, take| {
+            status
+                .own
                 .files
                 .iter()
                 .for_each(|(name, seen)| take(&[("files", name.as_str())], seen.problem.is_some().into()));
@@ -280,47 +317,48 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_integrity_changes",
         "System files, SSH keys and accounts that differ from the node's baseline.",
-        |s, take| {
-            s.own.integrity.iter().for_each(|seen| take(&[], u64::from(seen.count).into()));
+        |status, take| {
+            status.own.integrity.iter().for_each(|seen| take(&[], u64::from(seen.count).into()));
         },
     ),
-    gauge("stead_firewall_problem", "Whether the node cannot apply its firewall rules.", |s, take| {
-        s.own.firewall.iter().for_each(|seen| take(&[], seen.problem.is_some().into()));
+    gauge("stead_firewall_problem", "Whether the node cannot apply its firewall rules.", |status, take| {
+        status.own.firewall.iter().for_each(|seen| take(&[], seen.problem.is_some().into()));
     }),
-    gauge("stead_firewall_banned", "Sources that the node bans for failed SSH logins.", |s, take| {
-        s.own.firewall.iter().for_each(|seen| take(&[], u64::from(seen.banned).into()));
+    gauge("stead_firewall_banned", "Sources that the node bans for failed SSH logins.", |status, take| {
+        status.own.firewall.iter().for_each(|seen| take(&[], u64::from(seen.banned).into()));
     }),
     // Backups.
     gauge(
         "stead_backup_newest_timestamp_seconds",
         "When the node's newest snapshot was begun.",
-        |s, take| {
-            each_backup(s, take, |seen| Some(seen.newest.as_ref()?.unix_ms / 1_000));
+        |status, take| {
+            each_backup(status, take, |seen| Some(seen.newest.as_ref()?.unix_ms / 1_000));
         },
     ),
     gauge(
         "stead_backup_proven_timestamp_seconds",
         "The same for the last one that it has restored.",
-        |s, take| {
-            each_backup(s, take, |seen| Some(seen.proven_unix_ms? / 1_000));
+        |status, take| {
+            each_backup(status, take, |seen| Some(seen.proven_unix_ms? / 1_000));
         },
     ),
-    gauge("stead_backup_newest_bytes", "The size of the newest dump, before compression.", |s, take| {
-        each_backup(s, take, |seen| Some(seen.newest.as_ref()?.bytes));
+    gauge("stead_backup_newest_bytes", "The size of the newest dump, before compression.", |status, take| {
+        each_backup(status, take, |seen| Some(seen.newest.as_ref()?.bytes));
     }),
     gauge(
         "stead_backup_problem",
         "Whether the node's backup needs attention. `stead status` says why.",
-        |s, take| {
-            each_backup(s, take, |seen| Some(seen.is_lasting.into()));
+        |status, take| {
+            each_backup(status, take, |seen| Some(seen.is_lasting.into()));
         },
     ),
     // Notifications; only the leader has these values.
     gauge(
         "stead_recipient_untold",
         "Incidents that the recipient has not been notified of yet.",
-        |s, take| {
-            s.recipients
+        |status, take| {
+            status
+                .recipients
                 .iter()
                 .for_each(|seen| take(&[("recipient", seen.to.as_str())], seen.waiting.into()));
         },
@@ -328,8 +366,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "stead_recipient_failing_seconds",
         "How long notifications to the recipient have been failing.",
-        |s, take| {
-            for seen in &s.recipients {
+        |status, take| {
+            for seen in &status.recipients {
                 let ms = seen.failing.as_ref().map_or(0, |(_, ms)| *ms);
                 take(&[("recipient", seen.to.as_str())], Value::Ms(ms));
             }
@@ -339,8 +377,9 @@ pub(super) const METRICS: &[Metric] = &[
     counter(
         "stead_handshakes_refused_total",
         "Handshakes that the node refused, including those from unknown hosts.",
-        |s, take| {
-            s.transport
+        |status, take| {
+            status
+                .transport
                 .refused
                 .iter()
                 .for_each(|(why, number)| take(&[("cause", cause(*why))], (*number).into()));
@@ -349,8 +388,9 @@ pub(super) const METRICS: &[Metric] = &[
     counter(
         "stead_handshakes_refused_by_peers_total",
         "Outgoing handshakes that peers refused.",
-        |s, take| {
-            s.transport
+        |status, take| {
+            status
+                .transport
                 .refused_by_peers
                 .iter()
                 .for_each(|(why, number)| take(&[("cause", cause(*why))], (*number).into()));
@@ -359,19 +399,19 @@ pub(super) const METRICS: &[Metric] = &[
     counter(
         "stead_datagrams_dropped_total",
         "Lease messages dropped because the queue was full.",
-        |s, take| {
-            take(&[], s.transport.datagrams_dropped.into());
+        |status, take| {
+            take(&[], status.transport.datagrams_dropped.into());
         },
     ),
     counter(
         "stead_reports_dropped_total",
         "Reports that were replaced by a newer one before they were sent.",
-        |s, take| {
-            take(&[], s.transport.reports_dropped.into());
+        |status, take| {
+            take(&[], status.transport.reports_dropped.into());
         },
     ),
-    counter("stead_calls_timed_out_total", "Requests to peers that timed out.", |s, take| {
-        take(&[], s.transport.calls_timed_out.into());
+    counter("stead_calls_timed_out_total", "Requests to peers that timed out.", |status, take| {
+        take(&[], status.transport.calls_timed_out.into());
     }),
 ];
 

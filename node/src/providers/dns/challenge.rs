@@ -4,7 +4,7 @@
 
 use stead_proto::dns::Dns;
 
-use super::{Failure, NameServers, TextChange, open};
+use super::{Failure, LookupError, NameServers, TextChange, open};
 
 pub const CHALLENGE_LABEL: &str = "_acme-challenge";
 /// A conditional change fails when another server's change came first.
@@ -31,7 +31,7 @@ impl Challenge {
     }
 
     /// Whether each name server returns the record; `None` for one that does not answer.
-    pub fn visibility(&self, servers: &NameServers) -> Result<Vec<(String, Option<bool>)>, String> {
+    pub fn visibility(&self, servers: &NameServers) -> Result<Vec<(String, Option<bool>)>, LookupError> {
         let texts = servers.texts(&self.host)?.into_iter();
         Ok(texts.map(|(server, texts)| (server, texts.map(|texts| texts.contains(&self.value)))).collect())
     }

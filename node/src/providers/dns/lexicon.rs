@@ -8,24 +8,20 @@
 //! read.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, sync_channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::io::ErrorKind;
+use std::time::Duration;
 
 use serde_json::Value;
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
+use tokio::process::Command;
 use zeroize::Zeroizing;
 
 use super::{Failure, Service, TextChange};
+use crate::base::program;
 
 /// Precedes lexicon's provider name in site.toml.
 pub(super) const PREFIX: &str = "lexicon:";
 const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_EVERY: Duration = Duration::from_millis(20);
-const OUTPUT_BYTES_MAX: u64 = 4 << 20;
 /// A UID from systemd's dynamic user range, so that no other process shares it.
 const SANDBOX_UID: u32 = 64_353;
 
@@ -45,7 +41,7 @@ pub(super) struct Lexicon {
 impl Lexicon {
     pub(super) fn open(dns: &Dns, service: &str, host: &str) -> Result<Self, Failure> {
         let path = &dns.token_file;
-        let text = crate::secret_file::read(path).map_err(Failure::Refused)?;
+        let text = crate::base::secret_file::read(path)?;
         let secrets = secrets(service, &text).ok_or_else(|| {
             Failure::Refused(format!(
                 "{path}: expected lines such as `auth_token: TOKEN`; `lexicon {service} --help` lists \
@@ -79,34 +75,29 @@ impl Lexicon {
             // Its default is the API that LiveDNS replaced.
             .env("LEXICON_GANDI_API_PROTOCOL", "rest")
             .envs(self.secrets.iter().map(|(variable, value)| (variable, value.as_str())))
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+            .current_dir("/");
         if rustix::process::geteuid().is_root() {
             command.uid(SANDBOX_UID).gid(SANDBOX_UID);
         }
-        let child = command.spawn().map_err(|error| {
-            if error.kind() == ErrorKind::NotFound {
-                Failure::Refused(format!("{} is not installed: apt install lexicon", self.program))
-            } else {
-                Failure::Transient(format!("cannot start {}: {error}", self.program))
+        let output = program::run_blocking(&mut command, "", TIMEOUT).map_err(|error| match error {
+            program::Error::Start { program, source } if source.kind() == ErrorKind::NotFound => {
+                Failure::Refused(format!("{program} is not installed: apt install lexicon"))
+            }
+            program::Error::Start { .. } | program::Error::Timeout { .. } | program::Error::Wait(_) => {
+                Failure::Transient(error.to_string())
             }
         })?;
-        self.classify(wait(child)?)
+        if output.status.success() { Ok(output.stdout) } else { Err(self.classify(&output.stderr)) }
     }
 
     /// Classifies a failure by the last line of standard error.
-    fn classify(&self, (done, output, errors): (bool, String, String)) -> Result<String, Failure> {
-        if done {
-            return Ok(output);
-        }
+    fn classify(&self, errors: &str) -> Failure {
         let why = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no error message)");
         if why.contains("invalid choice") {
-            return Err(Failure::Refused(format!(
+            return Failure::Refused(format!(
                 "this lexicon does not know {}: check the name with `lexicon --help`, or install a newer one",
                 self.service
-            )));
+            ));
         }
         // The URL may contain the token.
         let why = why.split(" for url").next().unwrap_or(why);
@@ -115,7 +106,7 @@ impl Lexicon {
             why = why.replace(secret.as_str(), "…");
         }
         let is_refused = ["AuthenticationError", "401 ", "403 "].iter().any(|word| why.contains(word));
-        Err(if is_refused {
+        if is_refused {
             let path = &self.dns.token_file;
             Failure::Refused(format!(
                 "{why} (check that the token in {path} is complete and has access to the zone {})",
@@ -123,7 +114,7 @@ impl Lexicon {
             ))
         } else {
             Failure::Transient(why)
-        })
+        }
     }
 
     /// The contents of all records of one type at a name.
@@ -218,37 +209,6 @@ fn secrets(service: &str, text: &str) -> Option<Vec<(String, Zeroizing<String>)>
     pairs.filter(|pairs| !pairs.is_empty())
 }
 
-/// Returns success, standard output and standard error. Kills the child after [`TIMEOUT`].
-fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
-    // A child whose pipe is full never exits.
-    let (output, errors) = (read_in_background(child.stdout.take()), read_in_background(child.stderr.take()));
-    let end = Instant::now() + TIMEOUT;
-    let status = loop {
-        match child.try_wait() {
-            Ok(Some(status)) => break status,
-            Ok(None) if Instant::now() < end => thread::sleep(POLL_EVERY),
-            Ok(None) | Err(_) => {
-                let _ = child.kill().and_then(|()| child.wait());
-                return Err(Failure::Transient("lexicon did not finish in time".into()));
-            }
-        }
-    };
-    let text = |read: Receiver<io::Result<String>>| {
-        let read = read.recv_timeout(TIMEOUT).map_err(io::Error::other).flatten();
-        read.map_err(|error| Failure::Transient(format!("cannot read the output of lexicon: {error}")))
-    };
-    Ok((status.success(), text(output)?, text(errors)?))
-}
-
-fn read_in_background(pipe: Option<impl Read + Send + 'static>) -> Receiver<io::Result<String>> {
-    let (sender, receiver) = sync_channel(1);
-    // If no thread can start, the receiver finds the channel closed.
-    let _ = thread::Builder::new().spawn(move || {
-        sender.send(pipe.map_or(Ok(String::new()), |pipe| io::read_to_string(pipe.take(OUTPUT_BYTES_MAX))))
-    });
-    receiver
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -270,12 +230,5 @@ mod tests {
         for text in ["", "abc", "auth_token:", "auth token: abc"] {
             assert_eq!(variables(text), None, "{text:?}");
         }
-    }
-
-    #[test]
-    fn output_that_is_longer_than_a_pipe_is_read() {
-        let child = Command::new("head").args(["-c", "200000", "/dev/zero"]).stdout(Stdio::piped()).spawn();
-        let (succeeded, output, _) = wait(child.unwrap()).unwrap();
-        assert_eq!((succeeded, output.len()), (true, 200_000));
     }
 }

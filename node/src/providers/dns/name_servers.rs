@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::thread;
 use std::time::Duration;
-use std::{fmt, fs};
+use std::{fmt, fs, thread};
 
 use domain::base::Rtype;
 use domain::rdata::Ns;
 
 use stead_proto::dns::{Dns, Records};
 
+use super::LookupError;
 use super::wire::{self, Host};
 
 const TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -60,8 +60,8 @@ impl NameServers {
     ///
     /// # Errors
     /// The last failure, if no lookup succeeds.
-    pub fn find(dns: &Dns) -> Result<Self, String> {
-        let (zone, mut why) = (wire::host(&dns.zone)?, format!("{RESOLVERS} lists no resolver"));
+    pub fn find(dns: &Dns) -> Result<Self, LookupError> {
+        let (zone, mut why) = (wire::host(&dns.zone)?, LookupError::NoResolver(RESOLVERS));
         let primary = dns.server.as_deref().and_then(|server| wire::resolve(server).ok());
         let primary = primary.into_iter().flatten().map(|server| (server, false));
         for (server, recursive) in primary.chain(resolvers().map(|server| (server, true))) {
@@ -70,7 +70,7 @@ impl NameServers {
                 Err(error) => why = error,
             }
         }
-        Err(format!("cannot find the name servers of {zone}: {why}"))
+        Err(LookupError::NoServers { zone: zone.to_string(), source: why.into() })
     }
 
     /// The DNS service, if the name servers' names identify it.
@@ -101,7 +101,7 @@ impl NameServers {
     ///
     /// # Errors
     /// If `host` is not a name, or is a CNAME.
-    pub fn query_records(&self, host: &str) -> Result<Option<Records>, String> {
+    pub fn query_records(&self, host: &str) -> Result<Option<Records>, LookupError> {
         let name = wire::host(host)?;
         for address in self.0.values().flatten() {
             let ask = |kind| {
@@ -109,7 +109,7 @@ impl NameServers {
             };
             let (Ok(v4), Ok(v6)) = (ask(Rtype::A), ask(Rtype::AAAA)) else { continue };
             if let Some(other) = wire::alias(&v4) {
-                return Err(super::cname_error(host, &other).to_string());
+                return Err(LookupError::HostIsAlias(super::cname_error(host, &other)));
             }
             let (Ok((mut addresses, ttl_s)), Ok((more, _))) = (wire::addresses(&v4), wire::addresses(&v6))
             else {
@@ -122,7 +122,10 @@ impl NameServers {
     }
 
     /// The TXT records of `host` at each server that answers. Fails if the name is an alias, unless by a wildcard.
-    pub(super) fn texts(&self, host: &str) -> Result<BTreeMap<String, Option<BTreeSet<String>>>, String> {
+    pub(super) fn texts(
+        &self,
+        host: &str,
+    ) -> Result<BTreeMap<String, Option<BTreeSet<String>>>, LookupError> {
         let name = wire::host(host)?;
         // A wildcard answers for this sibling as it does for a name that has no record yet.
         let absent =
@@ -140,7 +143,7 @@ impl NameServers {
                 None => reply.and_then(|reply| wire::texts(&reply).ok()),
                 Some(other) => match ask(&absent) {
                     Some(reply) if wire::alias(&reply).as_ref() != Some(&other) => {
-                        return Err(format!("{host} is an alias for {other}: delete that CNAME record"));
+                        return Err(LookupError::ChallengeIsAlias { host: host.into(), other });
                     }
                     reply => reply.map(|_| BTreeSet::new()),
                 },
@@ -154,7 +157,7 @@ impl NameServers {
     ///
     /// # Errors
     /// If `host` is not a valid name.
-    pub fn behind(&self, host: &str, wanted: &BTreeSet<IpAddr>) -> Result<Vec<Behind>, String> {
+    pub fn behind(&self, host: &str, wanted: &BTreeSet<IpAddr>) -> Result<Vec<Behind>, LookupError> {
         let host = wire::host(host)?;
         let returns = thread::scope(|scope| {
             let asked: Vec<_> = self
@@ -177,10 +180,10 @@ fn resolvers() -> impl Iterator<Item = SocketAddr> {
     addresses.into_iter().map(|address| SocketAddr::new(address, wire::PORT))
 }
 
-fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<NameServers, String> {
+fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<NameServers, LookupError> {
     let reply = wire::ask(server, &wire::question(zone, Rtype::NS, recursive), TIMEOUT);
-    let reply = reply.map_err(|error| format!("{server}: {error}"))?;
-    let answer = reply.answer().map_err(|error| error.to_string())?;
+    let reply = reply.map_err(|source| LookupError::Unreachable { server, source })?;
+    let answer = reply.answer()?;
     let names = answer.limit_to::<Ns<_>>().flatten().map(|record| record.data().nsdname().to_string());
     let glue = wire::glue(&reply);
     let with_addresses = |name: String| {
@@ -191,11 +194,7 @@ fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<NameServers, 
         (name, found)
     };
     let servers: BTreeMap<_, _> = names.take(SERVERS_MAX).map(with_addresses).collect();
-    if servers.is_empty() {
-        Err(format!("{server} has no NS records for this zone"))
-    } else {
-        Ok(NameServers(servers))
-    }
+    if servers.is_empty() { Err(LookupError::NoDelegation(server)) } else { Ok(NameServers(servers)) }
 }
 
 /// What a server returns at the first of its addresses that answers.

@@ -48,7 +48,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     let name_servers = match NameServers::find(dns) {
         Ok(name_servers) => name_servers,
         Err(why) => {
-            found.push(why);
+            found.push(why.to_string());
             return Findings { warnings: found, notes };
         }
     };
@@ -95,7 +95,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
             }));
         }
         Ok(None) => found.push(format!("no name server of the zone {} answers", dns.zone)),
-        Err(why) => found.push(why),
+        Err(why) => found.push(why.to_string()),
     }
     found.dedup();
     Findings { warnings: found, notes }

@@ -38,7 +38,7 @@ impl Rfc2136 {
         let server = dns.server.as_deref().ok_or_else(|| {
             Failure::Refused("set the primary name server: server = \"ns1.example.org\"".into())
         })?;
-        let name = |text: &str| wire::host(text).map_err(Failure::Refused);
+        let name = |text: &str| wire::host(text).map_err(|error| Failure::Refused(error.to_string()));
         Ok(Self {
             name: server.into(),
             servers: wire::resolve(server).map_err(|error| {
@@ -48,7 +48,7 @@ impl Rfc2136 {
             host: name(host)?,
             mark: name(&format!("{MARK_LABEL}.{host}"))?,
             ttl: Ttl::from_secs(dns.ttl_s),
-            key: tsig_key::read(&dns.token_file).map_err(Failure::Refused)?,
+            key: tsig_key::read(&dns.token_file)?,
         })
     }
 
@@ -214,7 +214,8 @@ impl Service for Rfc2136 {
         let questions: Vec<Vec<u8>> =
             self.places().map(|(name, kind)| wire::question(name, kind, false)).collect();
         let replies = self.query_tcp(&questions)?;
-        let transient = |why: String| Failure::Transient(format!("the name server {}: {why}", self.name));
+        let transient =
+            |why: super::LookupError| Failure::Transient(format!("the name server {}: {why}", self.name));
         let mut records = Records::default();
         for (reply, (_, kind)) in replies.iter().zip(self.places()) {
             if !reply.header().aa() {

@@ -6,6 +6,7 @@
 //! | `- id: stead`, `algorithm: hmac-sha256`, `secret: …` | `keymgr -t` of Knot |
 //! | `hmac-sha256:stead:…`, or `stead:…` | people, for `nsupdate -y` |
 
+use crate::base::secret_file;
 use std::str::FromStr as _;
 
 use domain::tsig::{Algorithm, Key, KeyName};
@@ -15,13 +16,27 @@ use zeroize::Zeroizing;
 /// The default if the file names no algorithm.
 const ALGORITHM: Algorithm = Algorithm::Sha256;
 
-/// Reads the key. Errors describe the expected format and never contain the secret.
-pub(super) fn read(path: &str) -> Result<Key, String> {
-    let text = crate::secret_file::read(path)?;
-    parse(&text).map_err(|why| format!("{path}: {why}"))
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error("no TSIG key found; use the output of `tsig-keygen stead`, or hmac-sha256:NAME:SECRET")]
+    NoKey,
+    #[error("unsupported algorithm {0:?}; create a key for hmac-sha256")]
+    Algorithm(String),
+    #[error("{name:?} is not a valid key name: {source}")]
+    Name { name: String, source: domain::base::name::FromStrError },
+    #[error("the secret is not valid Base64")]
+    Base64,
+    #[error(transparent)]
+    Key(#[from] domain::tsig::NewKeyError),
 }
 
-fn parse(text: &str) -> Result<Key, String> {
+/// Reads the key. Errors describe the expected format and never contain the secret.
+pub(super) fn read(path: &str) -> Result<Key, secret_file::Error> {
+    let text = secret_file::read(path)?;
+    parse(&text).map_err(|why| secret_file::Error::invalid(path, why))
+}
+
+fn parse(text: &str) -> Result<Key, KeyError> {
     let comment = |line: &&str| !line.trim_start().starts_with(['#', '/']);
     let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().filter(comment).collect();
     let (lines, is_space) = (lines.join("\n"), |c: char| c.is_whitespace() || "{};\"'".contains(c));
@@ -34,11 +49,11 @@ fn parse(text: &str) -> Result<Key, String> {
         [one] => match one.split(':').collect::<Vec<_>>().as_slice() {
             [name, secret] => (None, *name, *secret),
             [algorithm, name, secret] => (Some(*algorithm), *name, *secret),
-            _ => return Err(unreadable()),
+            _ => return Err(KeyError::NoKey),
         },
         _ => {
-            let name = after(&["id:"]).or_else(|| after(&["key"])).ok_or_else(unreadable)?;
-            let secret = after(&["secret", "secret:"]).ok_or_else(unreadable)?;
+            let name = after(&["id:"]).or_else(|| after(&["key"])).ok_or(KeyError::NoKey)?;
+            let secret = after(&["secret", "secret:"]).ok_or(KeyError::NoKey)?;
             (after(&["algorithm", "algorithm:"]), name, secret)
         }
     };
@@ -46,18 +61,13 @@ fn parse(text: &str) -> Result<Key, String> {
         None => ALGORITHM,
         Some(word) => {
             let known = Algorithm::from_str(&word.to_ascii_lowercase());
-            known.map_err(|_| format!("unsupported algorithm {word:?}; create a key for hmac-sha256"))?
+            known.map_err(|_| KeyError::Algorithm(word.into()))?
         }
     };
-    let name =
-        KeyName::from_str(name).map_err(|error| format!("{name:?} is not a valid key name: {error}"))?;
+    let name = KeyName::from_str(name).map_err(|source| KeyError::Name { name: name.into(), source })?;
     let secret: Result<Vec<u8>, _> = base64::decode(secret);
-    let secret = Zeroizing::new(secret.map_err(|_| "the secret is not valid Base64".to_owned())?);
-    Key::new(algorithm, &secret, name, None, None).map_err(|error| error.to_string())
-}
-
-fn unreadable() -> String {
-    "no TSIG key found; use the output of `tsig-keygen stead`, or hmac-sha256:NAME:SECRET".into()
+    let secret = Zeroizing::new(secret.map_err(|_| KeyError::Base64)?);
+    Key::new(algorithm, &secret, name, None, None).map_err(Into::into)
 }
 
 #[cfg(test)]
@@ -66,7 +76,7 @@ mod tests {
 
     const SECRET: &str = "mZ1hC8Y0vWdb5z8bT1e5Yk0cQwq3lGHqj1H3m6N2X0s=";
 
-    fn read_as(text: &str) -> Result<(String, Algorithm), String> {
+    fn read_as(text: &str) -> Result<(String, Algorithm), KeyError> {
         parse(text).map(|key| (key.name().to_string(), key.algorithm()))
     }
 
@@ -84,18 +94,18 @@ mod tests {
             (format!("HMAC-SHA256:stead:{SECRET}\n\n"), Algorithm::Sha256),
             (format!("stead:{SECRET}"), Algorithm::Sha256),
         ] {
-            assert_eq!(read_as(&text), Ok(("stead".into(), algorithm)), "{text}");
+            assert_eq!(read_as(&text).unwrap(), ("stead".into(), algorithm), "{text}");
         }
     }
 
     #[test]
     fn errors_for_invalid_keys_do_not_leak_the_secret() {
         for text in ["", "\n", SECRET, "key stead { algorithm hmac-sha256; };", "a:b:c:d"] {
-            assert_eq!(read_as(text), Err(unreadable()), "{text}");
+            assert!(matches!(read_as(text), Err(KeyError::NoKey)), "{text}");
         }
-        let md5 = read_as(&format!("hmac-md5:stead:{SECRET}")).unwrap_err();
+        let md5 = read_as(&format!("hmac-md5:stead:{SECRET}")).unwrap_err().to_string();
         assert!(md5.contains("hmac-md5") && !md5.contains(SECRET), "{md5}");
-        let broken = read_as("stead:s3cret!").unwrap_err();
+        let broken = read_as("stead:s3cret!").unwrap_err().to_string();
         assert!(broken.contains("Base64") && !broken.contains("s3cret"), "{broken}");
     }
 }

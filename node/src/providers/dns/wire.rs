@@ -3,6 +3,7 @@
 //! **Invariant.** Every call respects the caller's deadline, and a reply counts only if it matches the
 //! question.
 
+use super::LookupError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
@@ -20,8 +21,8 @@ pub(super) const PORT: u16 = 53;
 /// Longer replies come over TCP.
 const DATAGRAM_BYTES_MAX: usize = 4_096;
 
-pub(super) fn host(text: &str) -> Result<Host, String> {
-    Host::vec_from_str(text).map_err(|error| format!("{text:?} is not a valid domain name: {error}"))
+pub(super) fn host(text: &str) -> Result<Host, LookupError> {
+    Host::vec_from_str(text).map_err(|source| LookupError::Name { text: text.into(), source })
 }
 
 /// The addresses of a server that is written `HOST` or `HOST:PORT`.
@@ -144,10 +145,10 @@ fn left(end: Instant) -> io::Result<Duration> {
 }
 
 /// The addresses in a reply and their TTL in seconds, or the server's error.
-pub(super) fn addresses(reply: &Reply) -> Result<(BTreeSet<IpAddr>, u32), String> {
+pub(super) fn addresses(reply: &Reply) -> Result<(BTreeSet<IpAddr>, u32), LookupError> {
     checked(reply)?;
     let (mut addresses, mut ttl_s) = (BTreeSet::new(), 0);
-    let answer = reply.answer().map_err(|error| error.to_string())?;
+    let answer = reply.answer()?;
     for record in answer.limit_to::<A>().flatten() {
         addresses.insert(record.data().addr().into());
         ttl_s = ttl_s.max(record.ttl().as_secs());
@@ -179,18 +180,18 @@ pub(super) fn glue(reply: &Reply) -> BTreeMap<String, BTreeSet<IpAddr>> {
 }
 
 /// The TXT records in a reply.
-pub(super) fn texts(reply: &Reply) -> Result<BTreeSet<String>, String> {
+pub(super) fn texts(reply: &Reply) -> Result<BTreeSet<String>, LookupError> {
     checked(reply)?;
-    let answer = reply.answer().map_err(|error| error.to_string())?;
+    let answer = reply.answer()?;
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     Ok(answer.limit_to::<Txt<_>>().flatten().map(|record| text(record.data().text())).collect())
 }
 
 /// NXDOMAIN is a valid answer.
-fn checked(reply: &Reply) -> Result<(), String> {
+fn checked(reply: &Reply) -> Result<(), LookupError> {
     match reply.header().rcode() {
         Rcode::NOERROR | Rcode::NXDOMAIN => Ok(()),
-        code => Err(format!("response code {code}")),
+        code => Err(LookupError::Code(code)),
     }
 }
 

@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use stead_proto::fence::FenceStep;
+use stead_proto::features::fence::spec::FenceStep;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
 

@@ -13,8 +13,9 @@ use ureq::http::{Method, StatusCode, request::Builder};
 use zeroize::Zeroizing;
 
 use super::{Account, Failure, Machine, Provider};
-use crate::api::{Api, Credentials, TIMEOUT, hex, items, setting, text};
-use crate::clock;
+use crate::api::{Api, Credentials, TIMEOUT, items, setting, text};
+use crate::base::text::hex;
+use crate::base::{clock, secret_file};
 
 const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -81,8 +82,8 @@ impl Server {
                 return Err(Failure::Refused(format!("OVH has no region {other:?}: use eu, ca or us")));
             }
         };
-        let keys = Keys::read(account.token_file).map_err(Failure::Refused)?;
-        let api = Api::connect(("OVH", url), account.url, account.token_file, TIMEOUT, keys)?;
+        let keys = Keys::read(account.token_file)?;
+        let api = Api::connect("OVH", url, account.url, account.token_file, TIMEOUT, keys)?;
         for address in own.iter().filter(|address| address.is_ipv4()) {
             let answer = api.get(&path_of(*address))?;
             if answer.status == StatusCode::NOT_FOUND {
@@ -127,12 +128,14 @@ struct Keys {
 }
 
 impl Keys {
-    fn read(path: &str) -> Result<Self, String> {
-        let file = crate::secret_file::read(path)?;
+    fn read(path: &str) -> Result<Self, secret_file::Error> {
+        let file = secret_file::read(path)?;
         let key = |name: &str| {
             let value =
                 setting(&file, name).filter(|value| !value.is_empty()).map(|value| value.to_owned().into());
-            value.ok_or_else(|| format!("{path}: add a line {name}=…, as in ovh.conf"))
+            value.ok_or_else(|| {
+                secret_file::Error::invalid(path, format!("add a line {name}=…, as in ovh.conf"))
+            })
         };
         Ok(Self {
             application: key("application_key")?,

@@ -65,8 +65,8 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
-        let key = Header("x-auth-token", token(account.token_file).map_err(Failure::Refused)?);
-        let api = Api::connect(("Scaleway", URL), account.url, account.token_file, TIMEOUT, key)?;
+        let key = Header("x-auth-token", token(account.token_file)?);
+        let api = Api::connect("Scaleway", URL, account.url, account.token_file, TIMEOUT, key)?;
         let zone = format!("/instance/v1/zones/{}", account.region()?);
         for address in own {
             let found = api.read(&format!("{zone}/servers?with_ip={address}"))?;

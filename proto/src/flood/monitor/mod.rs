@@ -248,7 +248,7 @@ impl FloodMonitor {
                 .had_input
                 .iter()
                 .copied()
-                .filter(|d| findings.of(*d).level == Level::Blind)
+                .filter(|detector| findings.of(*detector).level == Level::Blind)
                 .collect(),
             meddled: tampering,
         }

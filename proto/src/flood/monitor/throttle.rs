@@ -25,18 +25,18 @@
 //! | Throttled, confirmed | 70 seconds of drops | Throttled, confirmed |
 //!
 //! **Invariant.** After a confirmed flood, a node stays throttled for as long as SYNs are dropped. After a
-//! suspected one, it lifts the throttle on trial after [`TRIAL_DELAY_MIN`], because a busy crawler always
-//! exceeds the limit. Each failed trial doubles that delay, up to [`TRIAL_DELAY_MAX`].
+//! suspected one, it lifts the throttle as a test after [`LIFT_DELAY_MIN`], because a busy crawler always
+//! exceeds the limit. Each failed lift doubles that delay, up to [`LIFT_DELAY_MAX`].
 
 use crate::detect::Level;
 use crate::time::Span;
 
 /// The throttle is lifted after this long without drops or alarms.
 const QUIET: Span = Span::from_ms(10_000);
-/// The first delay before the throttle of a suspected flood is lifted on trial.
-const TRIAL_DELAY_MIN: Span = Span::from_ms(60_000);
-/// The longest delay between two trials.
-const TRIAL_DELAY_MAX: Span = Span::from_ms(3_600_000);
+/// The first delay before the throttle of a suspected flood is lifted as a test.
+const LIFT_DELAY_MIN: Span = Span::from_ms(60_000);
+/// The longest delay between two lifts.
+const LIFT_DELAY_MAX: Span = Span::from_ms(3_600_000);
 
 /// Whether this node throttles itself.
 #[derive(Clone, Debug)]
@@ -46,13 +46,13 @@ pub(super) struct Throttle {
     quiet: Span,
     /// The time since the throttle last went on or off.
     lasted: Span,
-    trial_delay: Span,
+    lift_delay: Span,
 }
 
 impl Throttle {
     /// `worst` is the level that the previous agent left behind, or `Calm`.
     pub(super) const fn resumed(worst: Level) -> Self {
-        Self { worst, quiet: Span::ZERO, lasted: Span::ZERO, trial_delay: TRIAL_DELAY_MIN }
+        Self { worst, quiet: Span::ZERO, lasted: Span::ZERO, lift_delay: LIFT_DELAY_MIN }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -71,8 +71,8 @@ impl Throttle {
     }
 
     fn begin(&mut self, level: Level) {
-        if self.lasted >= self.trial_delay {
-            self.trial_delay = TRIAL_DELAY_MIN;
+        if self.lasted >= self.lift_delay {
+            self.lift_delay = LIFT_DELAY_MIN;
         }
         if level >= Level::Suspect {
             (self.worst, self.quiet, self.lasted) = (level, Span::ZERO, Span::ZERO);
@@ -83,12 +83,12 @@ impl Throttle {
         self.worst = self.worst.max(level);
         let has_alarm = level >= Level::Suspect;
         self.quiet = if has_alarm || cut > 0 { Span::ZERO } else { self.quiet.plus(elapsed) };
-        let tries = !has_alarm && self.worst < Level::Convict && self.lasted >= self.trial_delay;
+        let tries = !has_alarm && self.worst < Level::Convict && self.lasted >= self.lift_delay;
         if self.quiet >= QUIET {
             (self.worst, self.lasted) = (Level::Calm, Span::ZERO);
         } else if tries {
             (self.worst, self.lasted) = (Level::Calm, Span::ZERO);
-            self.trial_delay = self.trial_delay.times(2).min(TRIAL_DELAY_MAX);
+            self.lift_delay = self.lift_delay.times(2).min(LIFT_DELAY_MAX);
         }
     }
 }
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_hour_resets_the_trial_delay() {
+    fn a_quiet_hour_resets_the_lift_delay() {
         let mut throttle = Throttle::resumed(Level::Suspect);
         ticks(&mut throttle, 61, Level::Calm, 9);
         assert!(!throttle.is_on());

@@ -27,7 +27,7 @@ use crate::report::Reach;
 use crate::sentences::has_codes;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
-use core::net::{IpAddr, SocketAddr};
+use core::net::IpAddr;
 
 /// The interval between SSH checks of one server, over all nodes.
 const SSH_EVERY: Span = Span::from_ms(180_000);
@@ -102,7 +102,7 @@ impl Mesh {
     /// Updates the check targets from the roster and the site.
     pub(crate) fn sync_check_targets(&mut self, now: Instant) {
         let ssh_port = self.state.site.watch.ssh_port;
-        let findable = |node: &NodeId| !self.host_addresses(*node, ssh_port).is_empty();
+        let findable = |node: &NodeId| !self.context().host_addresses(*node, ssh_port).is_empty();
         let hosts: Vec<NodeId> = self.peers().filter(|_| ssh_port != 0).filter(findable).collect();
         let first = CheckTimer { due: now.max(self.started.after(FIRST_AFTER)), ..CheckTimer::default() };
         self.external_checks.hosts.retain(|node, _| hosts.contains(node));
@@ -133,7 +133,7 @@ impl Mesh {
 
     /// Each peer's observation of `node`, with its age.
     fn seen_by_others(&self, now: Instant, node: NodeId) -> impl Iterator<Item = (Span, &Reach)> {
-        let rows = self.rows.values().filter(|row| row.report.from != self.me);
+        let rows = self.peer_table.rows().values().filter(|row| row.report.from != self.me);
         rows.filter_map(move |row| Some((now.since(row.received), row.report.reach_of(node)?)))
     }
 
@@ -164,7 +164,7 @@ impl Mesh {
             || self.seen_by_others(now, node).filter_map(|(age, reach)| Some((age, reach.looked?)));
         let ages = ssh_checks().map(|(age, looked)| age.plus(Span::from_ms(u64::from(looked.s_ago) * 1_000)));
         let latest = ages.min()?;
-        let silent_for = self.heard.get(&node).map_or(Span::ZERO, |heard| now.since(*heard));
+        let silent_for = self.peer_table.heard(node).map_or(Span::ZERO, |heard| now.since(heard));
         let fell_silent = silent_for >= PATIENCE && latest > silent_for;
         let has_moved = self.peer_addresses.of(node).is_some_and(|at| {
             ssh_checks().all(|(_, looked)| looked.at != Some(at)) || self.must_confirm(now, node, at)
@@ -209,7 +209,7 @@ impl Mesh {
             host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
                 let (at, known) =
-                    (self.host_addresses(node, ssh_port), self.state.host_keys.get(&node).copied());
+                    (self.context().host_addresses(node, ssh_port), self.state.host_keys.get(&node).copied());
                 out.push(Effect::Task(Task::Check(ExternalCheck::Ssh { node, at, known })));
             }
         }
@@ -271,20 +271,5 @@ impl Mesh {
         }
         evidence.extend(self.port_failures(now, node).map(EvidenceKind::Probed));
         evidence
-    }
-
-    /// The non-loopback addresses of a server: those in the roster, and the one that it last reported from.
-    pub(super) fn host_addresses(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
-        let member = self.state.members.get(&node);
-        let host_addresses = member.into_iter().flat_map(|member| &member.addresses);
-        let host_addresses =
-            host_addresses.map(|home| home.ip().to_canonical()).chain(self.peer_addresses.of(node));
-        let mut host_addresses: Vec<SocketAddr> = host_addresses
-            .filter(|home| !home.is_loopback())
-            .map(|home| SocketAddr::new(home, port))
-            .collect();
-        host_addresses.sort_unstable();
-        host_addresses.dedup();
-        host_addresses
     }
 }

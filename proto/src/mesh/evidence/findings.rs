@@ -68,7 +68,7 @@ impl Mesh {
     /// included, faulty sensors are the likelier cause and self-reports are ignored. That is known before the
     /// first self-report has lasted long enough to count.
     pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<EvidenceKind>)> {
-        let bad = self.findings.self_reports.count(now) + usize::from(reports_flood(&self.traffic));
+        let bad = self.findings.self_reports.count(now) + usize::from(reports_flood(self.health.traffic()));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
         let evidence = |peer| {
             let mut evidence = match many {
@@ -90,7 +90,7 @@ impl Mesh {
     }
 
     fn flood_of(&self, node: NodeId) -> Option<EvidenceKind> {
-        let (from, per_second) = self.traffic.inbound.member?;
+        let (from, per_second) = self.health.traffic().inbound.member?;
         let member = self.state.members.get(&node)?;
         member.has_address(from).then_some(EvidenceKind::Flooded { per_second })
     }
@@ -98,7 +98,7 @@ impl Mesh {
     /// Whether any finding needs another evaluation soon.
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
         self.findings.self_reports.count(now) > 0
-            || self.traffic.inbound.member.is_some()
+            || self.health.traffic().inbound.member.is_some()
             || self.external_checks.finds_anything(now)
             || self.peers().any(|peer| {
                 self.findings.missing_reports.is_silent(now, peer)
@@ -115,11 +115,11 @@ impl Mesh {
         let others =
             || self.state.config.voters.iter().filter(|voter| **voter != self.me && self.trusts(**voter));
         let heard = others().filter(|voter| self.hears(now, **voter)).count();
-        now >= self.stalled_until && 2 * heard >= others().count()
+        !self.health.was_stalled(now) && 2 * heard >= others().count()
     }
 
     pub(crate) fn hears(&self, now: Instant, peer: NodeId) -> bool {
-        self.heard.get(&peer).is_some_and(|at| now.since(*at) < PATIENCE)
+        self.peer_table.heard(peer).is_some_and(|at| now.since(at) < PATIENCE)
     }
 
     /// Compares the chain heads in a peer's report with this node's, and forwards any conflicting report.

@@ -94,7 +94,7 @@ impl Mesh {
     /// Compares the latest report of `by` with this node's promises to it.
     pub(crate) fn check_idle_holder(&mut self, now: Instant, by: NodeId) {
         for (name, spec) in &self.state.site.endpoints {
-            let promise = self.leases.get(name).and_then(|lease| lease.promise());
+            let promise = self.leases.all().get(name).and_then(|lease| lease.promise());
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
             let keeps = || !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
             let kept = promise.filter(|_| keeps()).map(|_| self.grace_period(spec));
@@ -110,7 +110,10 @@ impl Mesh {
     }
 
     fn holds_and_serves(&self, endpoint: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
-        self.rows.get(&node).is_some_and(|row| serves(&row.report, spec) && row.report.holds(endpoint))
+        self.peer_table
+            .rows()
+            .get(&node)
+            .is_some_and(|row| serves(&row.report, spec) && row.report.holds(endpoint))
     }
 
     /// The grace period: the longest that health checks and restarts can take, plus [`IDLE_MAX`].

@@ -1,6 +1,5 @@
 //! Evidence against other nodes that this node observes itself.
 
-pub(super) mod access_checks;
 pub(super) mod check_timer;
 pub(super) mod equivocation;
 pub(super) mod external_checks;

@@ -168,7 +168,7 @@ impl Mesh {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return Vec::new() };
         let home = |node: NodeId| {
             self.state.members.get(&node).filter(|member| member.role.serves())?;
-            Some((node, self.peer_address(node)?))
+            Some((node, self.context().peer_address(node)?))
         };
         let others = self.peers().filter(|node| *node != holder && self.reports_healthy(now, *node, spec));
         let others: Vec<_> = others.filter_map(home).collect();
@@ -185,11 +185,11 @@ impl Mesh {
             }
             Driver::Dns(_) => true,
         };
-        Some(if is_by_name { SocketAddr::new(self.peer_address(holder)?, at.port()) } else { at })
+        Some(if is_by_name { SocketAddr::new(self.context().peer_address(holder)?, at.port()) } else { at })
     }
 
     fn routing_of(&self, endpoint: &Name, node: NodeId) -> Option<&RoutingSeen> {
-        self.rows.get(&node)?.report.routing.iter().find(|seen| seen.endpoint == *endpoint)
+        self.peer_table.last_report(node)?.routing.iter().find(|seen| seen.endpoint == *endpoint)
     }
 
     /// Whether a floating IP has yet to arrive at its holder, by that node's own report.
@@ -198,12 +198,6 @@ impl Mesh {
         let is_active = |seen: &RoutingSeen| matches!(seen.progress, Progress::Active { .. });
         spec.is_some_and(|spec| matches!(spec.driver, Driver::FloatingIp(_)))
             && !self.routing_of(endpoint, holder).is_some_and(is_active)
-    }
-
-    /// The address that a server connects from, or else its roster address.
-    pub(crate) fn peer_address(&self, node: NodeId) -> Option<IpAddr> {
-        let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
-        self.peer_addresses.of(node).or(home)
     }
 
     /// Records another server's result for the same port.
@@ -294,7 +288,7 @@ impl Mesh {
     /// The peer that reports holding `endpoint`.
     fn holder_by_report(&self, endpoint: &Name) -> Option<(NodeId, Epoch)> {
         self.peers().find_map(|peer| {
-            let lease = self.rows.get(&peer)?.report.lease(endpoint)?;
+            let lease = self.peer_table.last_report(peer)?.lease(endpoint)?;
             Some((peer, lease.holding?))
         })
     }
@@ -302,7 +296,7 @@ impl Mesh {
     /// Whether a node reports that it holds `endpoint` under this epoch, with healthy services.
     fn serves_healthily(&self, endpoint: &Name, (node, epoch): (NodeId, Epoch)) -> bool {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return false };
-        self.rows.get(&node).is_some_and(|row| {
+        self.peer_table.rows().get(&node).is_some_and(|row| {
             let holds = |lease: &LeaseSeen| lease.endpoint == *endpoint && lease.holding == Some(epoch);
             serves(&row.report, spec) && row.report.leases.iter().any(holds)
         })

@@ -1,15 +1,13 @@
 //! The leader's periodic work: plans, membership, incidents and notifications.
 //!
-//! The first steps run on followers too: they track liveness, check the leader's progress, rebuild a diverged
+//! The first steps run on followers too: they track liveness, check the leader's progress, reload a diverged
 //! state, and notify if this node is alone.
 
 use crate::command::Command;
 use crate::id::NodeId;
 use crate::inventory::{Inventory, NodeNow};
-use crate::limits::{
-    LEADER_LOOP_EVERY, LEADER_LOOP_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX,
-};
-use crate::liveness::{self, Liveness, Row};
+use crate::limits::{LEADER_LOOP_EVERY, LEADER_LOOP_GAP_MIN, RELOAD_STATE_EVERY, RETRY_AFTER, TERM_JUMP_MAX};
+use crate::liveness::{Liveness, Row};
 use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::planner;
 use crate::time::Instant;
@@ -22,15 +20,15 @@ use alloc::{
 /// The proposals in flight, and the time of the next run.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLoop {
-    tickets: BTreeSet<u64>,
-    next_ticket: u64,
+    proposals: BTreeSet<u64>,
+    next_proposal: u64,
     due: Instant,
     last: Instant,
     not_before: Instant,
     /// Since when each peer has had no leader.
     leaderless_since: BTreeMap<NodeId, Instant>,
-    /// The earliest time for the next attempt to rebuild the state.
-    rebuild_after: Instant,
+    /// The earliest time for the next attempt to reload the state.
+    reload_after: Instant,
     /// The applied index and the time of the last proposal about a database or a baseline.
     change_proposed: Option<(u64, Instant)>,
 }
@@ -57,8 +55,8 @@ impl LeaderLoop {
         }
     }
 
-    pub(crate) fn ended(&mut self, now: Instant, ticket: u64, done: bool) {
-        self.tickets.remove(&ticket);
+    pub(crate) fn ended(&mut self, now: Instant, proposal: u64, done: bool) {
+        self.proposals.remove(&proposal);
         if done {
             self.expedite(now);
         } else {
@@ -76,8 +74,10 @@ impl Mesh {
         self.update_liveness(now.at);
         self.transfer_leadership_if_due(now.at, out);
         self.check_leader_progress(now, out);
-        self.rebuild_if_diverged(now.at, out);
-        self.notify_if_alone(now.at, out);
+        self.reload_if_diverged(now.at, out);
+        let (started, is_serving) = (self.started, !self.serving().is_empty());
+        let (context, features) = self.context_and_features();
+        features.outbox.send_if_alone(context, now.at, started, is_serving, out);
         // This matters most without a majority: two of four voters may have voted for a losing candidate in a
         // higher term. Neither half can elect a leader, and a leader never campaigns.
         if self.raft.leader == Some(self.me) {
@@ -85,39 +85,38 @@ impl Mesh {
         }
         // A demoted leader proposes nothing, because new entries would keep it in the lead.
         if !self.raft.leading || self.is_rejected_as_leader(now.at, self.me) {
-            self.leader_loop.tickets.clear();
+            self.leader_loop.proposals.clear();
             return;
         }
-        self.notify(now, out);
+        self.features.outbox.send_due(&self.state, now, out);
         self.follow_membership(out);
-        if !self.leader_loop.tickets.is_empty() {
+        if !self.leader_loop.proposals.is_empty() {
             return;
         }
         let mut judged = self.unrecorded(now.unix_ms);
         judged.extend(self.demotion_notes(now));
         judged.extend(self.stalled_leader_notes(now));
-        judged.extend(self.unrecorded_deliveries());
+        judged.extend(self.features.outbox.unrecorded_deliveries(&self.state, self.reporter.key()));
         judged.extend(self.raise());
         let mut commands = planner::plan(&self.state, &self.inventory(now.at), now.unix_ms);
         self.leader_loop.skip_repeated_changes(now.at, self.state.applied, &mut commands);
         self.limit_refreshes(now.at, &mut commands);
         for command in judged.into_iter().chain(commands) {
-            self.leader_loop.next_ticket += 1;
-            let ticket = self.leader_loop.next_ticket;
-            self.leader_loop.tickets.insert(ticket);
-            out.push(Effect::Task(Task::Propose { ticket, command: Box::new(command) }));
+            self.leader_loop.next_proposal += 1;
+            let proposal = self.leader_loop.next_proposal;
+            self.leader_loop.proposals.insert(proposal);
+            out.push(Effect::Task(Task::Propose { proposal, command: Box::new(command) }));
         }
     }
 
-    /// Rebuilds this node's state if it differs from the majority's.
-    fn rebuild_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let fresh = self.rows.values().filter(|row| now.since(row.received) < PATIENCE);
-        let reports = fresh.map(|row| &*row.report);
-        if now >= self.leader_loop.rebuild_after
+    /// Reloads this node's state if it differs from the majority's.
+    fn reload_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let reports = self.peer_table.fresh_reports(now);
+        if now >= self.leader_loop.reload_after
             && planner::differs(&self.state, reports, self.me) == Some(true)
         {
-            self.leader_loop.rebuild_after = now.after(REBUILD_EVERY);
-            out.push(Effect::Task(Task::Rebuild));
+            self.leader_loop.reload_after = now.after(RELOAD_STATE_EVERY);
+            out.push(Effect::Task(Task::ReloadState));
         }
     }
 
@@ -138,7 +137,7 @@ impl Mesh {
     fn accept_higher_terms(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let ours = (self.raft.term, self.raft.voted_for);
         for peer in self.peers().collect::<Vec<_>>() {
-            let Some(log) = self.rows.get(&peer).map(|row| row.report.log) else { continue };
+            let Some(log) = self.peer_table.rows().get(&peer).map(|row| row.report.log) else { continue };
             let since = self.leader_loop.leaderless_since.entry(peer).or_insert(now);
             if log.leader.is_some() {
                 *since = now;
@@ -155,19 +154,14 @@ impl Mesh {
     fn update_liveness(&mut self, now: Instant) {
         let all: Vec<NodeId> = self.peers().chain([self.me]).collect();
         for id in all {
-            let heard = self.heard.get(&id).copied();
-            let judged = liveness::judge(id, self.me, now, PATIENCE, heard, &self.rows);
-            match self.liveness.get(&id) {
-                Some((known, _)) if *known == judged => {}
-                Some(_) | None => drop(self.liveness.insert(id, (judged, now))),
-            }
+            self.peer_table.update_liveness(now, self.me, id);
         }
     }
 
     pub(crate) fn inventory(&self, now: Instant) -> Inventory {
         let node = |id: NodeId| {
-            let (liveness, since) = self.liveness.get(&id).copied().unwrap_or((Liveness::Lost, now));
-            let Row { report, signed, .. } = self.rows.get(&id)?.clone();
+            let (liveness, since) = self.peer_table.liveness(id).unwrap_or((Liveness::Lost, now));
+            let Row { report, signed, .. } = self.peer_table.rows().get(&id)?.clone();
             Some((id, NodeNow { liveness, since: now.since(since), report, signed }))
         };
         let nodes: BTreeMap<NodeId, NodeNow> = self.peers().chain([self.me]).filter_map(node).collect();

@@ -53,7 +53,7 @@ impl Mesh {
         }
         let since = *self.leader_transfer.since.get_or_insert(now);
         let misses_primary =
-            self.replaceable_primaries().any(|node| node != self.me && !self.hears(now, node));
+            self.state.replaceable_primaries().any(|node| node != self.me && !self.hears(now, node));
         let (lasts, again) = if misses_primary { WITHOUT_PRIMARY } else { (LASTS, AGAIN) };
         if now.since(since) >= lasts && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= again)
         {
@@ -69,13 +69,13 @@ impl Mesh {
         let voters = &self.state.config.voters;
         let mine: BTreeSet<NodeId> =
             voters.iter().copied().filter(|voter| *voter == self.me || self.hears(now, *voter)).collect();
-        let is_primary = |node: NodeId| self.replaceable_primaries().any(|primary| primary == node);
+        let is_primary = |node: NodeId| self.state.replaceable_primaries().any(|primary| primary == node);
         let reaches_all = mine.len() == voters.len();
         if reaches_all && !is_primary(self.me) {
             return false;
         }
         let follows = |node: &NodeId| {
-            let row = self.rows.get(node)?;
+            let row = self.peer_table.rows().get(node)?;
             let follows = row.report.log.leader == Some(self.me) && !self.is_rejected_as_leader(now, *node);
             follows.then_some(row)
         };

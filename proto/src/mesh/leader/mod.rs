@@ -2,6 +2,5 @@
 
 pub(super) mod leader_loop;
 pub(super) mod leader_transfer;
-pub(super) mod notifications;
 pub(super) mod replanning;
 pub(super) mod stalled_leader;

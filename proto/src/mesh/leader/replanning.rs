@@ -71,10 +71,17 @@ impl Mesh {
 
     /// Whether at least half of the other voters, excluding the leader, report being at most slightly ahead.
     fn keeps_up(&self, now: Instant) -> bool {
-        let others =
-            || self.state.config.voters.iter().filter(|v| **v != self.me && Some(**v) != self.raft.leader);
+        let others = || {
+            self.state
+                .config
+                .voters
+                .iter()
+                .filter(|voter| **voter != self.me && Some(**voter) != self.raft.leader)
+        };
         let within = self.state.applied.saturating_add(REPLANNED_MAX.try_into().unwrap_or(u64::MAX));
-        let near = |voter: &&NodeId| self.reports_at(now, **voter).is_some_and(|r| r.log.applied <= within);
+        let near = |voter: &&NodeId| {
+            self.peer_table.fresh_report(now, **voter).is_some_and(|report| report.log.applied <= within)
+        };
         2 * others().filter(near).count() >= others().count()
     }
 

@@ -179,7 +179,7 @@ impl Mesh {
     /// Whether `node` is rejected as leader: it is isolated, demoted or stalled, or it is this node and is
     /// transferring leadership or cannot write to its disk.
     pub(crate) fn is_rejected_as_leader(&self, now: Instant, node: NodeId) -> bool {
-        let stores_nothing = || self.faults.iter().any(|it| it.stores_nothing());
+        let stores_nothing = || self.health.stores_nothing();
         let steps_down = node == self.me && (self.leader_transfer.has_stepped_down(now) || stores_nothing());
         let is_out = self.sanctions.isolated().contains(&node);
         is_out
@@ -243,7 +243,7 @@ impl Mesh {
         let others = self.state.config.voters.iter();
         let others = others.filter(|voter| **voter != self.me && Some(**voter) != self.raft.leader);
         let others: Vec<u64> =
-            others.filter_map(|voter| Some(self.rows.get(voter)?.report.log.applied)).collect();
+            others.filter_map(|voter| Some(self.peer_table.rows().get(voter)?.report.log.applied)).collect();
         let ahead = others.iter().filter(|applied| **applied > self.state.applied).count();
         2 * ahead >= others.len().max(1)
     }

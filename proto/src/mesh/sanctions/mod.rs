@@ -14,11 +14,10 @@
 //! promise that it holds expires normally (rule P7). A self-report counts only if its connection was opened
 //! from a roster address (rule P11).
 
-pub(super) mod fencing;
 mod verdicts;
 
 use super::evidence::findings::Findings;
-use super::{Effect, Mesh, Now, Phase, Task, send};
+use super::{Effect, Mesh, Now, Task, send};
 use crate::admin::CaseSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::{Accusation, Certificate, Facts, IsolationQuorum, Output, Rules, Sanction};
@@ -72,6 +71,11 @@ pub struct StoredIsolation {
 }
 
 impl Sanctions {
+    /// The members that this node has not isolated.
+    pub(super) fn trusted(&self) -> &[NodeId] {
+        &self.trusted
+    }
+
     pub(super) fn new(
         me: NodeId,
         state: &State,
@@ -181,12 +185,12 @@ impl Sanctions {
 
 impl Mesh {
     /// Whether a node is in the roster and not isolated.
-    pub(super) fn trusts(&self, node: NodeId) -> bool {
+    pub(crate) fn trusts(&self, node: NodeId) -> bool {
         self.sanctions.trusted.contains(&node)
     }
 
     /// The others that this node trusts.
-    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.sanctions.trusted.iter().copied().filter(|node| *node != self.me)
     }
 
@@ -202,7 +206,7 @@ impl Mesh {
         signed: Signed<Accusation>,
         out: &mut Vec<Effect>,
     ) {
-        if !matches!(self.phase, Phase::Running) || !self.sanctions.within_rate_limit(now.at, from) {
+        if !self.joining.is_running() || !self.sanctions.within_rate_limit(now.at, from) {
             return;
         }
         // An invalid accusation changes nothing, and the rate limit bounds its cost.
@@ -289,7 +293,7 @@ impl Mesh {
         act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>),
     ) -> VecDeque<Output> {
         let well = self.trusts_own_observations(now.at);
-        let rows = &self.rows;
+        let rows = self.peer_table.rows();
         let heard = |node| rows.get(&node).map(|row| row.report.place());
         let facts = Facts {
             heard: &heard,
@@ -298,7 +302,7 @@ impl Mesh {
             well,
             leader: self.raft.leader,
             voters: &self.state.config.voters,
-            key: &self.reporter.key,
+            key: self.reporter.key(),
         };
         let mut outputs = Vec::new();
         act(&mut self.sanctions.quorum, &facts, &mut outputs);
@@ -340,7 +344,7 @@ impl Mesh {
     /// If this node is isolated, a peer that still contacts it may have lost the certificate. Resends the
     /// accusations.
     pub(super) fn resend_own_certificate(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !matches!(self.phase, Phase::Isolated) || now.since(self.sanctions.resent) < RESEND_EVERY {
+        if !self.joining.is_isolated() || now.since(self.sanctions.resent) < RESEND_EVERY {
             return;
         }
         self.sanctions.resent = now;
@@ -353,6 +357,6 @@ impl Mesh {
     }
 
     fn reports_isolated(&self, peer: NodeId, node: NodeId) -> bool {
-        self.rows.get(&peer).is_some_and(|row| row.report.isolated.contains(&node))
+        self.peer_table.rows().get(&peer).is_some_and(|row| row.report.isolated.contains(&node))
     }
 }

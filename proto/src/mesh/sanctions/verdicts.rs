@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Every verdict is verified before it reaches this module.
 
-use super::{Effect, JUDGE_EVERY, Mesh, Now, Phase, Task};
+use super::{Effect, JUDGE_EVERY, Mesh, Now, Task};
 use crate::command::Command;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
@@ -37,7 +37,7 @@ impl Mesh {
             if node == self.me {
                 Mark::Quarantined.hit();
                 self.stop_for_isolation(now, out);
-                self.phase = Phase::Isolated;
+                self.joining.isolate();
                 out.push(Effect::IsolateSelf);
                 continue;
             }
@@ -143,7 +143,7 @@ impl Mesh {
         let may = |node: &NodeId| *node != than && !self.sanctions.demoted.contains(node);
         plan.seats.iter().map(|successor| successor.node).filter(may).any(|node| match node == self.me {
             true => self.readiness(endpoint) == Readiness::Ready,
-            false => self.reports_at(now, node).is_some_and(|report| {
+            false => self.peer_table.fresh_report(now, node).is_some_and(|report| {
                 let yields = report.lease(endpoint).is_some_and(|lease| lease.yields);
                 serves(report, spec) && !(than < node && yields)
             }),

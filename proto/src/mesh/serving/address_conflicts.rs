@@ -6,8 +6,10 @@
 
 use crate::id::Name;
 use crate::limits::PATIENCE;
-use crate::mesh::{Mesh, Row};
+use crate::liveness::Row;
+use crate::mesh::Mesh;
 use crate::report::NodeFault;
+use crate::state::State;
 use crate::time::Instant;
 use alloc::{collections::BTreeMap, format, string::String};
 use core::net::IpAddr;
@@ -16,6 +18,8 @@ use core::net::IpAddr;
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     found: BTreeMap<Name, Found>,
+    /// The log index at which each endpoint got its current address.
+    readdressed: BTreeMap<Name, u64>,
 }
 
 #[derive(Debug)]
@@ -51,8 +55,14 @@ impl Probes {
         }
     }
 
-    pub(crate) fn retain(&mut self, wanted: impl Fn(&Name) -> bool) {
-        self.found.retain(|name, _| wanted(name));
+    pub(crate) fn follow(&mut self, before: &State, state: &State) {
+        for (name, spec) in &state.site.endpoints {
+            if before.site.endpoints.get(name).is_none_or(|before| before.address != spec.address) {
+                self.readdressed.insert(name.clone(), state.applied);
+            }
+        }
+        self.readdressed.retain(|name, _| state.site.endpoints.contains_key(name));
+        self.found.retain(|name, _| state.site.endpoints.contains_key(name));
     }
 
     pub(crate) fn any_taken(&self) -> bool {
@@ -93,7 +103,7 @@ impl Mesh {
 
     /// Whether this node, or a peer with a fresh report, serves the endpoint at this address.
     fn is_ours(&self, now: Instant, endpoint: &Name, address: IpAddr) -> bool {
-        let since = self.readdressed.get(endpoint).copied().unwrap_or_default();
+        let since = self.probes.readdressed.get(endpoint).copied().unwrap_or_default();
         let held = |row: &Row| {
             now.since(row.received) < PATIENCE
                 && row.report.log.applied >= since
@@ -101,7 +111,7 @@ impl Mesh {
         };
         // Reports name no address, and a probe result may arrive before the site that introduces its address.
         let is_current = self.state.site.endpoints.get(endpoint).is_some_and(|spec| spec.address == address);
-        self.serving.get(endpoint).is_some_and(|serving| serving.spec.address == address)
-            || (is_current && self.rows.values().any(held))
+        self.serving().get(endpoint).is_some_and(|serving| serving.spec.address == address)
+            || (is_current && self.peer_table.rows().values().any(held))
     }
 }

@@ -6,15 +6,15 @@
 //! Routine events lead to a new decision only if they change one of its inputs. Debug builds decide after every event, and
 //! assert that nothing was missed.
 
-use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
-use crate::id::{Name, NodeId, PublicKey};
+use crate::features::forwarding::{Admission, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
+use crate::id::{Name, NodeId};
 use crate::limits::{ADDRESSES_MAX, PATIENCE};
 use crate::liveness::Row;
 use crate::marks::Mark;
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase};
 use crate::report::Report;
-use crate::roster::Standing;
+use crate::roster::{Contact, Standing};
 use crate::site::EndpointSpec;
 use crate::time::{Instant, Span};
 use alloc::{
@@ -22,7 +22,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::net::{IpAddr, SocketAddr};
+use core::net::IpAddr;
 
 /// A server that has become healthy starts with a quarter of its weight, and gains one more in each step.
 const SLOW_START_STEP: Span = Span::from_ms(3_000);
@@ -89,7 +89,7 @@ impl Mesh {
 
     /// Emits [`Effect::Forward`] if the decision has changed.
     pub(crate) fn settle_forwarding(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !matches!(self.phase, Phase::Running | Phase::Isolated) {
+        if !matches!(self.joining.phase(), Phase::Running | Phase::Isolated) {
             return self.forwarding.expedite();
         }
         if let Some(decided_at) = self.forwarding.decided_at.filter(|_| now >= self.forwarding.due) {
@@ -119,8 +119,8 @@ impl Mesh {
     /// The first instant after `after` at which a report becomes stale, a promise ends, a weight rises or a server is listed.
     fn next_forwarding_timeout(&self, after: Instant) -> Instant {
         let ForwardingState { ready_since, connected_since, keeps_listing_until, .. } = &self.forwarding;
-        let stale = self.rows.values().map(|row| row.received.after(PATIENCE));
-        let ended = self.leases.values().filter_map(|lease| Some(lease.promise()?.end()));
+        let stale = self.peer_table.rows().values().map(|row| row.received.after(PATIENCE));
+        let ended = self.leases.all().values().filter_map(|lease| Some(lease.promise()?.end()));
         let heavier = ready_since.values().flat_map(|since| slow_start_steps(*since));
         let listed = connected_since.values().map(|since| since.after(LISTED_AFTER));
         let all = stale.chain(ended).chain(heavier).chain(listed).chain([*keeps_listing_until]);
@@ -133,7 +133,7 @@ impl Mesh {
 
     /// The trusted servers, this one included. An isolated node has none.
     fn servers(&self) -> impl Iterator<Item = NodeId> {
-        let is_isolated = matches!(self.phase, Phase::Isolated);
+        let is_isolated = self.joining.is_isolated();
         self.peers().chain([self.me]).filter(move |node| !is_isolated && self.state.is_server(*node))
     }
 
@@ -155,7 +155,7 @@ impl Mesh {
                     ready_since.insert(key, since);
                 }
             }
-            let seen = self.reports_at(now, node).and_then(|report| report.forwarder.as_ref());
+            let seen = self.peer_table.fresh_report(now, node).and_then(|report| report.forwarder.as_ref());
             if node != self.me
                 && seen
                     .is_some_and(|seen| seen.problem.is_none() && seen.activity.connected.contains(&self.me))
@@ -169,8 +169,10 @@ impl Mesh {
 
     fn track_unreachable(&mut self, now: Instant) {
         let unreachable = |node: NodeId| {
-            let (own, other) =
-                (self.forwarding.forwarder.as_ref()?, self.reports_at(now, node)?.forwarder.as_ref()?);
+            let (own, other) = (
+                self.forwarding.forwarder.as_ref()?,
+                self.peer_table.fresh_report(now, node)?.forwarder.as_ref()?,
+            );
             let since = self.forwarding.unreachable_since.get(&node).copied().unwrap_or(now);
             let both_work = own.problem.is_none() && other.problem.is_none();
             (both_work && !own.activity.connected.contains(&node)).then_some((node, since))
@@ -208,17 +210,12 @@ impl Mesh {
 
     /// A stale report counts, because a forwarder works without its agent.
     fn forwarder_of(&self, node: NodeId) -> Option<&ForwarderSeen> {
-        self.rows.get(&node)?.report.forwarder.as_ref()
+        self.peer_table.last_report(node)?.forwarder.as_ref()
     }
 
     fn contact(&self, node: NodeId) -> Option<Contact> {
         let seen = self.forwarder_of(node)?;
-        self.companion_of(node, seen.key, seen.port)
-    }
-
-    /// How a peer's forwarder or relay is reached.
-    pub(crate) fn companion_of(&self, node: NodeId, key: PublicKey, port: u16) -> Option<Contact> {
-        Some(Contact { key, at: SocketAddr::new(self.peer_address(node)?, port) })
+        self.context().companion_of(node, seen.key, seen.port)
     }
 
     /// If no server is healthy, the holder gets the visitors for its holding page.
@@ -240,10 +237,14 @@ impl Mesh {
 
     /// This node's own promise names a new holder sooner than any report.
     fn likely_holder(&self, now: Instant, endpoint: &Name) -> Option<NodeId> {
-        let promise = self.leases.get(endpoint).and_then(|lease| promised(lease, now));
+        let promise = self.leases.all().get(endpoint).and_then(|lease| promised(lease, now));
         let claim = |node: NodeId| {
-            let reported = || self.reports_at(now, node)?.lease(endpoint)?.holding;
-            let held = if node == self.me { self.serving.get(endpoint).map(|s| s.epoch) } else { reported() };
+            let reported = || self.peer_table.fresh_report(now, node)?.lease(endpoint)?.holding;
+            let held = if node == self.me {
+                self.serving().get(endpoint).map(|serving| serving.epoch)
+            } else {
+                reported()
+            };
             let promised = promise.filter(|(to, _)| *to == node).map(|(_, epoch)| epoch);
             Some((promised.is_some(), promised.or(held)?, node))
         };

@@ -1,15 +1,15 @@
 //! Drives the lease of each endpoint, and turns its outputs into effects.
 
+use super::records::Records;
 use crate::config::Confirmation;
 use crate::id::{Name, NodeId};
 use crate::inventory;
 use crate::lease::{self, Lease, Output, Readiness, View};
-use crate::limits::PATIENCE;
 use crate::mesh::reports::promised;
-use crate::mesh::{Effect, Mesh, Phase, Serving, Task, Uplink, send};
+use crate::mesh::{Effect, Mesh, Serving, Task, Uplink, send};
 use crate::message::Message;
 use crate::plan::Epoch;
-use crate::report::{ConfigSeen, NodeFault, Report, ServiceSeen};
+use crate::report::{ConfigSeen, NodeFault, ServiceSeen};
 use crate::roster::Standing;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::{Driver, EndpointSpec};
@@ -18,17 +18,83 @@ use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr};
 
+/// The leases of all endpoints, and what keeps this node from serving one.
+#[derive(Debug)]
+pub(crate) struct Leases {
+    all: BTreeMap<Name, Lease>,
+    records: Records,
+    serving: BTreeMap<Name, Serving>,
+    /// Since when the present voters vote.
+    config_since: Instant,
+    uplink: Uplink,
+    driver_errors: BTreeMap<Name, String>,
+    routing: BTreeMap<Name, RoutingSeen>,
+}
+
+impl Leases {
+    pub(crate) const fn new(now: Instant, records: Records, uplink: Uplink) -> Self {
+        Self {
+            all: BTreeMap::new(),
+            records,
+            serving: BTreeMap::new(),
+            config_since: now,
+            uplink,
+            driver_errors: BTreeMap::new(),
+            routing: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) const fn all(&self) -> &BTreeMap<Name, Lease> {
+        &self.all
+    }
+
+    pub(super) const fn records(&self) -> &Records {
+        &self.records
+    }
+
+    /// This node may have promised anything under a plan up to this log index.
+    pub(super) fn forget_promises(&mut self, now: Instant, index: u64) {
+        self.records.forget(now, index);
+    }
+
+    pub(crate) fn follow(&mut self, now: Instant, before: &State, state: &State) {
+        if state.config.index != before.config.index {
+            self.config_since = now;
+        }
+        self.routing.retain(|name, _| state.site.endpoints.contains_key(name));
+    }
+
+    /// `None` after the driver has recovered.
+    pub(crate) fn take_driver_error(&mut self, endpoint: Name, text: Option<String>) {
+        match text {
+            Some(text) => drop(self.driver_errors.insert(endpoint, text)),
+            None => drop(self.driver_errors.remove(&endpoint)),
+        }
+    }
+
+    pub(crate) fn take_routing(&mut self, seen: RoutingSeen) {
+        self.routing.insert(seen.endpoint.clone(), seen);
+    }
+
+    /// Epochs are not compared, because a holder continues under later plans without routing again.
+    pub(crate) fn routing_seen(&self) -> Vec<RoutingSeen> {
+        let is_current =
+            |seen: &&RoutingSeen| self.serving.contains_key(&seen.endpoint) == seen.epoch.is_some();
+        self.routing.values().filter(is_current).cloned().collect()
+    }
+}
+
 impl Mesh {
     /// Keeps exactly one lease for each endpoint of the site.
     pub(crate) fn match_leases_to_state(&mut self, now: Instant) {
         let wanted = &self.state.site.endpoints;
-        self.leases.retain(|name, _| wanted.contains_key(name) || self.serving.contains_key(name));
-        self.records.retain(now, |name| wanted.contains_key(name));
+        self.leases.all.retain(|name, _| wanted.contains_key(name) || self.leases.serving.contains_key(name));
+        self.leases.records.retain(now, |name| wanted.contains_key(name));
         for name in wanted.keys() {
-            if !self.leases.contains_key(name) {
-                let record = self.records.of(name, now);
-                let lease = Lease::start(self.records.boot_id(), Some(&record), 0, now);
-                self.leases.insert(name.clone(), lease);
+            if !self.leases.all.contains_key(name) {
+                let record = self.leases.records.of(name, now);
+                let lease = Lease::start(self.leases.records.boot_id(), Some(&record), 0, now);
+                self.leases.all.insert(name.clone(), lease);
             }
         }
     }
@@ -36,13 +102,17 @@ impl Mesh {
     /// The address of an endpoint, even if it was removed and is still served here.
     fn address_of(&self, name: &Name) -> Option<IpAddr> {
         let spec = self.state.site.endpoints.get(name);
-        Some(spec.or_else(|| Some(&self.serving.get(name)?.spec))?.address)
+        Some(spec.or_else(|| Some(&self.leases.serving.get(name)?.spec))?.address)
     }
 
     /// Until when `address` may still be served under another endpoint's name. That holder may not know of
     /// the change, but its majority shares a voter with the majority of any new holder.
     fn free_at(&self, name: &Name, address: IpAddr) -> Instant {
-        let elsewhere = self.records.promises().filter(|(other, p)| *other != name && p.address == address);
+        let elsewhere = self
+            .leases
+            .records
+            .promises()
+            .filter(|(other, promise)| *other != name && promise.address == address);
         elsewhere.map(|(_, promise)| promise.end()).max().unwrap_or(Instant::ZERO)
     }
 
@@ -51,9 +121,9 @@ impl Mesh {
     fn adopt_held_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let held_lease =
             |(name, lease): (&Name, &Lease)| Some((name.clone(), lease.holding()?, lease.held_at()?));
-        let held: Vec<_> = self.leases.iter().filter_map(held_lease).collect();
+        let held: Vec<_> = self.leases.all.iter().filter_map(held_lease).collect();
         for (name, (epoch, until), address) in held {
-            if self.serving.contains_key(&name) {
+            if self.leases.serving.contains_key(&name) {
                 continue;
             }
             let Some(spec) = self.state.site.endpoints.get(&name).cloned() else { continue };
@@ -63,7 +133,7 @@ impl Mesh {
             } else {
                 // The lease has expired or the address has changed. The gate is closed in the next step.
                 let spec = EndpointSpec { address, ..spec };
-                self.serving.insert(name, Serving { epoch, until, spec, holding_page: false });
+                self.leases.serving.insert(name, Serving { epoch, until, spec, holding_page: false });
             }
         }
     }
@@ -73,7 +143,7 @@ impl Mesh {
     }
 
     fn tick_leases_if(&mut self, now: Instant, out: &mut Vec<Effect>, is_due: impl Fn(&Lease) -> bool) {
-        let due = self.leases.iter().filter(|(_, lease)| is_due(lease));
+        let due = self.leases.all.iter().filter(|(_, lease)| is_due(lease));
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
         }
@@ -81,7 +151,7 @@ impl Mesh {
 
     /// Wakes the leases that were waiting to hear from a peer.
     pub(crate) fn wake_waiting_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if matches!(self.phase, Phase::Running) {
+        if self.joining.is_running() {
             self.tick_leases_if(now, out, Lease::awaits_contact);
         }
     }
@@ -94,7 +164,7 @@ impl Mesh {
         message: lease::Message,
         out: &mut Vec<Effect>,
     ) {
-        if !matches!(self.phase, Phase::Running) {
+        if !self.joining.is_running() {
             return;
         }
         self.with_lease(now, endpoint, out, |lease, view, outputs| {
@@ -107,7 +177,7 @@ impl Mesh {
         let of = |(name, lease): (&Name, &Lease)| {
             Some(lease.needs_third_vote_at(&self.view(now, &self.state, name)?))
         };
-        self.leases.iter().filter_map(of).min().unwrap_or(Instant::NEVER)
+        self.leases.all.iter().filter_map(of).min().unwrap_or(Instant::NEVER)
     }
 
     /// `state` is `self.state`, passed separately so that a lease can be mutated while the view is borrowed.
@@ -134,7 +204,7 @@ impl Mesh {
         act: impl FnOnce(&mut Lease, &View<'_>, &mut Vec<Output>),
     ) {
         let Some(view) = self.view(now, &self.state, name) else { return };
-        let Some(lease) = self.leases.get_mut(name) else { return };
+        let Some(lease) = self.leases.all.get_mut(name) else { return };
         let mut outputs = Vec::new();
         let before = (lease.highest(), lease.holding().is_some());
         let epochs = |lease: &Lease| (promised(lease, now), lease.holding().map(|(epoch, _)| epoch));
@@ -154,13 +224,13 @@ impl Mesh {
     fn carry_lease(&mut self, name: &Name, output: Output, out: &mut Vec<Effect>) {
         match output {
             Output::Remember(record) => {
-                self.records.set(name, record);
-                out.push(Effect::StoreRecords(self.records.clone()));
+                self.leases.records.set(name, record);
+                out.push(Effect::StoreRecords(self.leases.records.clone()));
             }
             Output::Send { to, message } => send(out, to, &Message::Lease(name.clone(), message)),
             Output::Open { epoch, until } => self.serve(name, epoch, until, out),
             Output::Extend { epoch, until } => {
-                let Some(serving) = self.serving.get_mut(name) else { return };
+                let Some(serving) = self.leases.serving.get_mut(name) else { return };
                 (serving.epoch, serving.until) = (epoch, until);
                 out.push(Effect::Extend { endpoint: name.clone(), until });
             }
@@ -171,16 +241,16 @@ impl Mesh {
     fn serve(&mut self, name: &Name, epoch: Epoch, until: Instant, out: &mut Vec<Effect>) {
         let Some(spec) = self.state.site.endpoints.get(name).cloned() else { return };
         let serving = Serving { epoch, until, spec, holding_page: false };
-        self.routing.remove(name);
-        self.serving.insert(name.clone(), serving.clone());
+        self.leases.routing.remove(name);
+        self.leases.serving.insert(name.clone(), serving.clone());
         out.push(Effect::Serve { endpoint: name.clone(), serving: Box::new(serving) });
         self.reporter.expedite();
         self.settle_holding_page(name, out);
     }
 
     pub(super) fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
-        let Some(serving) = self.serving.remove(name) else { return };
-        self.routing.remove(name);
+        let Some(serving) = self.leases.serving.remove(name) else { return };
+        self.leases.routing.remove(name);
         self.reporter.expedite();
         if serving.holding_page {
             let spec = Box::new(serving.spec.clone());
@@ -191,7 +261,7 @@ impl Mesh {
 
     /// Whether all services of an endpoint are healthy on this node.
     pub(crate) fn is_ready(&self, spec: &EndpointSpec) -> bool {
-        spec.services.iter().all(|name| self.services.get(name) == Some(&ServiceSeen::Healthy))
+        spec.services.iter().all(|name| self.health.service(name) == Some(&ServiceSeen::Healthy))
     }
 
     pub(crate) fn readiness(&self, name: &Name) -> Readiness {
@@ -200,12 +270,13 @@ impl Mesh {
             .state
             .members
             .get(&self.me)
-            .is_some_and(|m| m.role.serves() && m.standing == Standing::Active);
+            .is_some_and(|member| member.role.serves() && member.standing == Standing::Active);
         let may = may && !self.sanctions.yielded().contains(name) && !self.state.is_isolated(self.me);
-        let slack =
-            |plan: &crate::plan::Plan| plan.seats.iter().find(|s| s.node == self.me).map(|s| s.slack_ms);
+        let slack = |plan: &crate::plan::Plan| {
+            plan.seats.iter().find(|seat| seat.node == self.me).map(|seat| seat.slack_ms)
+        };
         // Never act on a plan that allows this node's gate less time to close than it needs.
-        let gate_fits = plan.and_then(slack).is_none_or(|slack| slack >= self.gate.slack_ms);
+        let gate_fits = plan.and_then(slack).is_none_or(|slack| slack >= self.health.gate().slack_ms);
         let able = !self.leaves(name)
             && self.trouble(name, spec).is_none()
             && self.passed_conflict_probe(name, spec);
@@ -214,7 +285,7 @@ impl Mesh {
         } else if self.is_ready(spec)
             && !self.is_unable_to_route(name)
             && !self.has_bad_data()
-            && !self.lacks_database(&self.files)
+            && !self.lacks_data()
         {
             Readiness::Ready
         } else {
@@ -224,47 +295,42 @@ impl Mesh {
 
     /// Why this node cannot serve an endpoint, if it cannot.
     pub(crate) fn trouble(&self, name: &Name, spec: &EndpointSpec) -> Option<String> {
-        let uplink = match (&self.uplink, &spec.driver) {
+        let uplink = match (&self.leases.uplink, &spec.driver) {
             (Uplink::Unusable(why), Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_)) => {
                 Some(why.clone())
             }
             // Peers may still be reachable over another interface than the one that visitors use.
             (Uplink::NoProbe | Uplink::ProbeFirst, Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_))
-                if self.faults.contains(&NodeFault::UplinkMissing) =>
+                if self.health.has_fault(NodeFault::UplinkMissing) =>
             {
                 Some(NodeFault::UplinkMissing.as_str().into())
             }
             (Uplink::Unusable(_) | Uplink::NoProbe | Uplink::ProbeFirst, _) => None,
         };
-        uplink.or_else(|| self.probes.trouble(name)).or_else(|| self.troubles.get(name).cloned())
+        uplink.or_else(|| self.probes.trouble(name)).or_else(|| self.leases.driver_errors.get(name).cloned())
     }
 
     /// Whether the address conflict probe has passed or is not needed. A lease adopted from the previous
     /// agent of this boot needs none.
     fn passed_conflict_probe(&self, name: &Name, spec: &EndpointSpec) -> bool {
-        let asks = self.uplink == Uplink::ProbeFirst && spec.driver == Driver::Vip;
-        let holds = self.leases.get(name).is_some_and(|lease| lease.holding().is_some());
+        let asks = self.leases.uplink == Uplink::ProbeFirst && spec.driver == Driver::Vip;
+        let holds = self.leases.all.get(name).is_some_and(|lease| lease.holding().is_some());
         !asks || holds || self.probes.found_free(name, spec.address)
-    }
-
-    /// Whether visitors could not write here, or would miss data.
-    fn has_bad_data(&self) -> bool {
-        self.is_full() || self.holds_mistake()
     }
 
     /// Whether the DNS service or the provider of an endpoint fails for this node.
     fn is_unable_to_route(&self, name: &Name) -> bool {
-        self.routing.get(name).is_some_and(|seen| matches!(seen.progress, Progress::Unable(_)))
+        self.leases.routing.get(name).is_some_and(|seen| matches!(seen.progress, Progress::Unable(_)))
     }
 
     fn reports_routable(&self, now: Instant, node: NodeId, name: &Name) -> bool {
         let could = |seen: &RoutingSeen| seen.endpoint == *name && seen.progress == Progress::Ready;
-        self.reports_at(now, node).is_some_and(|report| report.routing.iter().any(could))
+        self.peer_table.fresh_report(now, node).is_some_and(|report| report.routing.iter().any(could))
     }
 
     /// Re-evaluates every lease after a change that affects readiness. A lease has no timer for that.
     pub(crate) fn reconsider_all(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !matches!(self.phase, Phase::Running) {
+        if !self.joining.is_running() {
             return;
         }
         self.improve_placement(now, out);
@@ -273,7 +339,7 @@ impl Mesh {
 
     /// Hands over endpoints that another node could serve better, and updates the holding page.
     pub(crate) fn improve_placement(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let names: Vec<Name> = self.serving.keys().cloned().collect();
+        let names: Vec<Name> = self.leases.serving.keys().cloned().collect();
         for name in names {
             if let Some(to) = self.better_holder(now, &name) {
                 self.with_lease(now, &name, out, |lease, view, outputs| {
@@ -287,14 +353,16 @@ impl Mesh {
     /// The first ready successor, if this node is not ready and not about to recover.
     fn better_holder(&self, now: Instant, name: &Name) -> Option<NodeId> {
         let (spec, plan) = self.state.endpoint(name)?;
-        let others =
-            || plan.into_iter().flat_map(|p| &p.seats).map(|s| s.node).filter(|node| *node != self.me);
+        let others = || {
+            plan.into_iter()
+                .flat_map(|plan| &plan.seats)
+                .map(|seat| seat.node)
+                .filter(|node| *node != self.me)
+        };
         let ready =
             |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
         let is_routed = matches!(spec.driver, Driver::Dns(_) | Driver::FloatingIp(_));
-        let has_data = |node: &NodeId| {
-            ready(node) && !self.reports_full(now, *node) && self.reports_good_files(now, *node)
-        };
+        let has_data = |node: &NodeId| ready(node) && self.reports_good_data(now, *node);
         let fit = |node: &NodeId| has_data(node) && (!is_routed || self.reports_routable(now, *node, name));
         let must_go = match self.readiness(name) {
             Readiness::Ready => false,
@@ -304,7 +372,7 @@ impl Mesh {
         if !must_go {
             // The service is healthy here, but visitors do not arrive, or get bad data: a node without these problems takes over.
             // A check from before this node was the holder may end late, and says nothing about the route.
-            let has_tried = self.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
+            let has_tried = self.leases.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
             let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.has_bad_data();
             let better = if is_impaired { others().find(fit) } else { None };
             // If this server forwards, the next holder gets visitors even without a working token.
@@ -315,27 +383,25 @@ impl Mesh {
         others()
             .find(fit)
             .or_else(|| others().find(ready))
-            .or_else(|| others().find(|node| leaving && self.reports_at(now, *node).is_some()))
-    }
-
-    /// A node's latest report, if it is fresh.
-    pub(crate) fn reports_at(&self, now: Instant, node: NodeId) -> Option<&Report> {
-        self.rows.get(&node).filter(|row| now.since(row.received) < PATIENCE).map(|row| &*row.report)
+            .or_else(|| others().find(|node| leaving && self.peer_table.fresh_report(now, *node).is_some()))
     }
 
     /// Whether a node's fresh report shows all services of an endpoint as healthy.
     pub(crate) fn reports_healthy(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
-        self.reports_at(now, node).is_some_and(|report| inventory::serves(report, spec))
+        self.peer_table.fresh_report(now, node).is_some_and(|report| inventory::serves(report, spec))
     }
 
     /// Whether a service of the endpoint is down on this node, rather than being restarted.
     fn has_failed(&self, spec: &EndpointSpec) -> bool {
-        spec.services.iter().any(|name| matches!(self.services.get(name), Some(ServiceSeen::Down(_))))
+        spec.services.iter().any(|name| matches!(self.health.service(name), Some(ServiceSeen::Down(_))))
     }
 
     fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
-        let on = self.serving.get(name).is_some_and(|serving| self.has_failed(&serving.spec));
-        let Some(serving) = self.serving.get_mut(name).filter(|s| s.holding_page != on) else { return };
+        let on = self.leases.serving.get(name).is_some_and(|serving| self.has_failed(&serving.spec));
+        let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.holding_page != on)
+        else {
+            return;
+        };
         serving.holding_page = on;
         let spec = Box::new(serving.spec.clone());
         out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on }));
@@ -343,23 +409,24 @@ impl Mesh {
 
     /// Releases the lease of an endpoint that was removed, or whose address or driver changed.
     pub(crate) fn release_changed_endpoints(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if matches!(self.phase, Phase::Running) {
+        if self.joining.is_running() {
             self.adopt_held_leases(now, out);
         }
         let changed = |(name, serving): (&Name, &Serving)| {
             let spec = self.state.site.endpoints.get(name);
-            let same = spec.is_some_and(|s| {
-                s.address == serving.spec.address && serving.spec.driver.keeps_holder_with(&s.driver)
+            let same = spec.is_some_and(|spec| {
+                spec.address == serving.spec.address && serving.spec.driver.keeps_holder_with(&spec.driver)
             });
             (!same).then(|| name.clone())
         };
-        let changed: Vec<Name> = self.serving.iter().filter_map(changed).collect();
+        let changed: Vec<Name> = self.leases.serving.iter().filter_map(changed).collect();
         for name in changed {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
             self.stop_serving(&name, out);
         }
         for (name, spec) in &self.state.site.endpoints {
-            let Some(serving) = self.serving.get_mut(name).filter(|serving| serving.spec != *spec) else {
+            let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.spec != *spec)
+            else {
                 continue;
             };
             serving.spec = spec.clone();
@@ -377,9 +444,9 @@ impl Mesh {
     /// The configuration status for this node's report: the minimum over all its leases.
     pub(crate) fn config_seen(&self, now: Instant) -> ConfigSeen {
         let config = &self.state.config;
-        let age_ms = now.since(self.config_since).as_ms();
+        let age_ms = now.since(self.leases.config_since).as_ms();
         let idle = ConfigSeen { index: config.index, age_ms, pair_left: config.pair != Some(self.me) };
-        let said = self.leases.iter().map(|(name, lease)| {
+        let said = self.leases.all.iter().map(|(name, lease)| {
             let plan = self.state.plans.get(name);
             let (me, readiness, pair_confirmed) = (self.me, Readiness::Never, false);
             let (heard, free_at) = (Instant::ZERO, Instant::ZERO);
@@ -407,7 +474,7 @@ impl Mesh {
     /// When any other voter was heard last.
     fn heard_a_voter(&self) -> Instant {
         let voters = self.state.config.voters.iter();
-        voters.filter_map(|voter| self.heard.get(voter)).max().copied().unwrap_or(Instant::ZERO)
+        voters.filter_map(|voter| self.peer_table.heard(*voter)).max().unwrap_or(Instant::ZERO)
     }
 
     /// Whether every voter has confirmed two-voter mode (rule P1).
@@ -415,13 +482,14 @@ impl Mesh {
         if self.state.config.pair != Some(self.me) {
             return false;
         }
-        let said: Vec<Confirmation> = self.rows.values().map(|row| row.report.confirmation()).collect();
+        let said: Vec<Confirmation> =
+            self.peer_table.rows().values().map(|row| row.report.confirmation()).collect();
         self.state.config.pair_confirmed(&said)
     }
 
     /// The endpoints that this node serves.
     #[must_use]
     pub fn serving(&self) -> &BTreeMap<Name, Serving> {
-        &self.serving
+        &self.leases.serving
     }
 }

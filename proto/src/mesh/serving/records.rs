@@ -88,7 +88,7 @@ impl Records {
     /// Drops removed endpoints that have neither a held lease nor a running promise.
     pub(crate) fn retain(&mut self, now: Instant, wanted: impl Fn(&Name) -> bool) {
         self.endpoints.retain(|name, record| {
-            wanted(name) || record.held.is_some() || record.promise.is_some_and(|p| p.runs(now))
+            wanted(name) || record.held.is_some() || record.promise.is_some_and(|promise| promise.runs(now))
         });
     }
 }

@@ -27,11 +27,12 @@ use crate::id::NodeId;
 use crate::limits::{LONE_AFTER, PATIENCE, ROLLBACK_CHECK_EVERY, ROLLBACK_CHECK_GRACE};
 use crate::liveness::Row;
 use crate::marks::Mark;
-use crate::memory::{Memory, RollbackCheck, RollbackStatus, one_of_each_majority};
-use crate::mesh::{Effect, Mesh, Now, Task, send};
+use crate::memory::{Memories, Memory, RecentStates, RollbackCheck, RollbackStatus, one_of_each_majority};
+use crate::mesh::{Effect, Mesh, Now, Start, Task, send};
 use crate::message::Message;
 use crate::report::{Report, VerifiedReport};
 use crate::rules::Rule;
+use crate::state::State;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -57,18 +58,74 @@ pub(crate) enum Phase {
     Isolated,
 }
 
+/// This node's own rollback check, and what it remembers for those of its peers.
+#[derive(Debug)]
+pub(crate) struct Joining {
+    phase: Phase,
+    /// The end of the log, (term, index), that this node had at its start.
+    known: (u64, u64),
+    /// When this node last heard enough voters for a majority.
+    in_touch: Instant,
+    memories: Memories,
+    recent_states: RecentStates,
+}
+
+impl Joining {
+    pub(crate) fn new(now: Instant, start: &Start) -> Self {
+        let check = RollbackCheck::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
+        Self {
+            phase: Phase::CheckingRollback { check, ask_at: now },
+            known: start.own.durable,
+            in_touch: now,
+            memories: start.memories.clone(),
+            recent_states: RecentStates::from(&start.state),
+        }
+    }
+
+    pub(crate) const fn phase(&self) -> &Phase {
+        &self.phase
+    }
+
+    pub(crate) const fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    pub(crate) const fn is_isolated(&self) -> bool {
+        matches!(self.phase, Phase::Isolated)
+    }
+
+    pub(crate) fn isolate(&mut self) {
+        self.phase = Phase::Isolated;
+    }
+
+    pub(crate) fn follow(&mut self, state: &State) {
+        self.recent_states.follow(state);
+    }
+
+    /// Remembers how far a peer has got.
+    pub(crate) fn take_report(&mut self, report: &Report, out: &mut Vec<Effect>) {
+        if self.memories.saw(report, &self.recent_states) {
+            out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
+        }
+    }
+
+    pub(crate) fn keep_only(&mut self, trusted: &BTreeSet<NodeId>) {
+        self.memories.retain(|node| trusted.contains(&node));
+    }
+}
+
 impl Mesh {
     pub(crate) fn answer_rollback_check(&self, from: NodeId, out: &mut Vec<Effect>) {
         // A restored image has also lost its records of the peers, so it does not answer. With two voters it
         // must, or each would wait for the other.
-        let has_forgotten = self.is_outdated() || matches!(self.phase, Phase::Rejoining);
+        let has_forgotten = self.is_outdated() || matches!(self.joining.phase, Phase::Rejoining);
         if !has_forgotten || self.state.config.voters.len() < 3 {
-            send(out, from, &Message::Recalled(self.memories.of(from)));
+            send(out, from, &Message::Recalled(self.joining.memories.of(from)));
         }
     }
 
     pub(crate) fn take_rollback_answer(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
-        if let Phase::CheckingRollback { check, ask_at } = &mut self.phase {
+        if let Phase::CheckingRollback { check, ask_at } = &mut self.joining.phase {
             check.answer(now, from, memory);
             if !check.keeps_asking() {
                 *ask_at = Instant::ZERO;
@@ -78,7 +135,7 @@ impl Mesh {
 
     /// Handles a peer's refusal: it is already connected to another machine with this node's key.
     pub(crate) fn take_refused(&mut self) {
-        if let Phase::CheckingRollback { check, .. } = &mut self.phase
+        if let Phase::CheckingRollback { check, .. } = &mut self.joining.phase
             && Rule::Copy.holds()
         {
             check.suspect();
@@ -94,10 +151,10 @@ impl Mesh {
             || voters.len() - heard < one_of_each_majority(self.me, voters)
             || !(Rule::RollbackCheck.holds() && Rule::Copy.holds());
         if may_go_on {
-            self.in_touch = now;
-        } else if now.since(self.in_touch) >= LONE_AFTER {
+            self.joining.in_touch = now;
+        } else if now.since(self.joining.in_touch) >= LONE_AFTER {
             let own = self.own_progress();
-            self.phase = Phase::CheckingRollback {
+            self.joining.phase = Phase::CheckingRollback {
                 check: RollbackCheck::new(own, own.incarnation, false),
                 ask_at: now,
             };
@@ -109,13 +166,13 @@ impl Mesh {
     fn own_progress(&self) -> Memory {
         let (incarnation, term) = (self.reporter.incarnation(), self.raft.term);
         // Peers remember the longest log that this node ever had.
-        Memory { incarnation, term, durable: self.raft.durable.max(self.known), shared: 0 }
+        Memory { incarnation, term, durable: self.raft.durable.max(self.joining.known), shared: 0 }
     }
 
     /// Handles a newly connected peer, which has missed earlier requests and may be waiting for a report.
     pub(crate) fn on_peer_connected(&mut self, now: Instant) {
         self.upgrading.on_peer_connected(now);
-        if let Phase::CheckingRollback { ask_at, .. } = &mut self.phase {
+        if let Phase::CheckingRollback { ask_at, .. } = &mut self.joining.phase {
             *ask_at = Instant::ZERO;
         }
         self.reporter.expedite();
@@ -123,16 +180,16 @@ impl Mesh {
 
     pub(crate) fn run_rollback_check(&mut self, unix: Now, out: &mut Vec<Effect>) {
         let (now, told) = (unix.at, self.own_progress());
-        let Phase::CheckingRollback { check, ask_at } = &mut self.phase else { return };
+        let Phase::CheckingRollback { check, ask_at } = &mut self.joining.phase else { return };
         if now < *ask_at {
             return;
         }
         if !Rule::RollbackCheck.holds() {
-            self.phase = Phase::Running;
+            self.joining.phase = Phase::Running;
             return out.push(Effect::Task(Task::Join));
         }
         // Store the empty records, so that the next agent of this boot knows that nothing was promised.
-        out.push(Effect::StoreRecords(self.records.clone()));
+        out.push(Effect::StoreRecords(self.leases.records().clone()));
         let voters = &self.state.config.voters;
         let patience_ends = self.started.after(ROLLBACK_CHECK_GRACE);
         let is_heard_out = now >= patience_ends || check.missing(self.me, voters).next().is_none();
@@ -141,15 +198,17 @@ impl Mesh {
             && let Some(beyond) = self.beyond(now, seen)
         {
             Mark::Rejoined.hit();
-            self.phase = Phase::Rejoining;
-            self.records.forget(now, beyond.durable.1);
-            return out
-                .extend([Effect::StoreRecords(self.records.clone()), Effect::Task(Task::Rejoin(beyond))]);
+            self.joining.phase = Phase::Rejoining;
+            self.leases.forget_promises(now, beyond.durable.1);
+            return out.extend([
+                Effect::StoreRecords(self.leases.records().clone()),
+                Effect::Task(Task::Rejoin(beyond)),
+            ]);
         }
-        let Phase::CheckingRollback { check, ask_at } = &mut self.phase else { return };
+        let Phase::CheckingRollback { check, ask_at } = &mut self.joining.phase else { return };
         match judged {
             RollbackStatus::Complete if is_heard_out || check.may_be_copy() => {
-                (self.phase, self.in_touch) = (Phase::Running, now);
+                (self.joining.phase, self.joining.in_touch) = (Phase::Running, now);
                 out.push(Effect::Task(Task::Join));
                 self.release_changed_endpoints(now, out);
             }
@@ -181,7 +240,7 @@ impl Mesh {
 
     /// Whether this node knows that its store is an old image.
     fn is_outdated(&self) -> bool {
-        matches!(&self.phase, Phase::CheckingRollback { check, .. } if check.is_outdated())
+        matches!(&self.joining.phase, Phase::CheckingRollback { check, .. } if check.is_outdated())
     }
 
     /// The point up to which this node may have lost votes and entries, once enough other voters have
@@ -191,7 +250,8 @@ impl Mesh {
         let others: BTreeSet<NodeId> =
             self.peers().filter(|peer| voters.contains(peer) || self.state.wants_vote(*peer)).collect();
         let is_fresh = |row: &&Row| others.contains(&row.report.from) && now.since(row.received) < PATIENCE;
-        let reports: Vec<&Report> = self.rows.values().filter(is_fresh).map(|row| &*row.report).collect();
+        let reports: Vec<&Report> =
+            self.peer_table.rows().values().filter(is_fresh).map(|row| &*row.report).collect();
         let own = self.own_progress();
         let terms = reports.iter().map(|report| report.log.term);
         let term = terms.fold(seen.term.max(own.term), u64::max).saturating_add(1);
@@ -223,7 +283,7 @@ impl Mesh {
 
     /// The status text that explains why this node has not joined.
     pub(crate) fn waiting(&self, now: Instant) -> Option<alloc::string::String> {
-        match &self.phase {
+        match &self.joining.phase {
             Phase::Running => None,
             Phase::CheckingRollback { check, .. } if check.is_outdated() => Some(alloc::format!(
                 "the data of {name} is older than what the other servers saw of it: it was restored from an old image, or its disk lost \
@@ -242,7 +302,7 @@ impl Mesh {
                     .missing(self.me, &self.state.config.voters)
                     .map(|node| self.state.name_of(node))
                     .collect();
-                let remedy = if now.since(self.in_touch) < LONG_WAIT {
+                let remedy = if now.since(self.joining.in_touch) < LONG_WAIT {
                     ""
                 } else {
                     ". If these were replaced while this server was away, remove this server, delete its \

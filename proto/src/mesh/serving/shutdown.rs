@@ -8,7 +8,7 @@ use crate::codec::versions::MeshVersion;
 use crate::id::Name;
 use crate::lease::{Lease, Readiness};
 use crate::marks::Mark;
-use crate::mesh::{Effect, Mesh, Phase};
+use crate::mesh::{Effect, Mesh};
 use crate::report::GateSeen;
 use crate::site::{Driver, EndpointSpec};
 use crate::time::{Instant, Span};
@@ -59,11 +59,11 @@ impl Mesh {
     pub(crate) fn begin_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.shutdown = Shutdown::Prolonging { until: now.after(PROLONGED_WITHIN) };
         let keeps = |name: &Name, spec: &EndpointSpec| {
-            matches!(self.phase, Phase::Running)
-                && survives_restart(self.state.version, &self.gate, spec)
+            self.joining.is_running()
+                && survives_restart(self.state.version, self.health.gate(), spec)
                 && self.readiness(name) == Readiness::Ready
         };
-        let kept = self.serving.iter().filter(|(name, serving)| keeps(name, &serving.spec));
+        let kept = self.serving().iter().filter(|(name, serving)| keeps(name, &serving.spec));
         for name in kept.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.prolong(now, view, outputs));
         }
@@ -72,8 +72,7 @@ impl Mesh {
     /// Stops as soon as no lease waits for the voters.
     pub(crate) fn finish_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let Shutdown::Prolonging { until } = self.shutdown else { return };
-        let waits =
-            matches!(self.phase, Phase::Running) && self.leases.values().any(Lease::awaits_prolongation);
+        let waits = self.joining.is_running() && self.leases.all().values().any(Lease::awaits_prolongation);
         if !waits || now >= until {
             self.stop(now, out);
         }
@@ -96,7 +95,7 @@ impl Mesh {
 
     fn leave_endpoints(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.improve_placement(now, out);
-        for name in self.serving.keys().cloned().collect::<Vec<_>>() {
+        for name in self.serving().keys().cloned().collect::<Vec<_>>() {
             if self.leaves(&name) {
                 self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
                 self.stop_serving(&name, out);
@@ -113,7 +112,7 @@ impl Mesh {
         match self.shutdown {
             Shutdown::NotBegun | Shutdown::Prolonging { .. } => false,
             Shutdown::Isolated => true,
-            Shutdown::Complete => !self.leases.get(endpoint).is_some_and(Lease::is_prolonged),
+            Shutdown::Complete => !self.leases.all().get(endpoint).is_some_and(Lease::is_prolonged),
         }
     }
 }

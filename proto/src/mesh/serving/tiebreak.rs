@@ -36,7 +36,7 @@ impl Mesh {
         let counts = config.voters.contains(&self.me) && config.tiebreaker == self.state.wanted_tiebreaker();
         let record = config.tiebreaker.filter(|_| counts);
         if self.tiebreak.active.as_ref().map(|(record, _)| *record) != record {
-            // Leases may still depend on an earlier ticket, so the new instance must not mistake it for its
+            // Leases may still depend on an earlier ballot, so the new instance must not mistake it for its
             // own.
             let nonce = self.tiebreak.nonce.wrapping_add(1);
             let active = record.map(|record| (record, Tiebreaker::new(Rules::SOUND, self.me, nonce)));

@@ -18,7 +18,7 @@ use serde::Serialize;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use stead_node::sys::packet_address;
+use stead_node::base::sys::packet_address;
 
 /// Packets between clock reads.
 const BATCH: u32 = 64;

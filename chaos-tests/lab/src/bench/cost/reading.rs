@@ -15,8 +15,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+use stead_node::base::sys::packet_address;
 use stead_node::flood::syn_limit::limiter::Found;
-use stead_node::sys::packet_address;
 
 /// Background traffic through the router.
 const SYNS_PER_S: u32 = 200;

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Family, Lab, LabHost, Topology};
-use stead_node::web;
+use stead_node::base::web;
 
 use crate::commits::Client;
 

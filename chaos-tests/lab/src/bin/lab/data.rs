@@ -10,7 +10,7 @@ use stead_lab::lab::database::checker::Checker;
 use stead_lab::lab::database::compare::compare;
 use stead_lab::lab::database::fault::{Fault, Second, play};
 use stead_lab::lab::database::{DatabaseLab, Disks, wiki};
-use stead_proto::site::database::{Alone, Engine};
+use stead_proto::features::database::spec::{Alone, Engine};
 use stead_sim::rng::Rng;
 
 /// Inject faults into a database with a copy, and check every acknowledged commit.
@@ -58,7 +58,7 @@ pub(crate) fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     let all = Vec::from_iter(Fault::value_variants().iter().copied().filter(applies));
     let needs_disks = arguments.fault.is_empty()
-        || arguments.fault.iter().chain(&arguments.then).any(|it| it.needs_disks());
+        || arguments.fault.iter().chain(&arguments.then).any(|fault| fault.needs_disks());
     let is_measurement = arguments.backup.is_some() || arguments.compare.is_some() || arguments.wiki;
     let disks = if needs_disks && !is_measurement { Disks::Own } else { Disks::Shared };
     let mut rng = Rng::new(arguments.seed);
@@ -116,7 +116,7 @@ pub(crate) fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     for (fault, mut pauses) in pauses {
         pauses.sort();
         let [median, longest] =
-            [pauses.get(pauses.len() / 2), pauses.last()].map(|it| it.map_or(0, Duration::as_millis));
+            [pauses.get(pauses.len() / 2), pauses.last()].map(|pause| pause.map_or(0, Duration::as_millis));
         writeln!(stdout(), "| {fault:?} | {} | {median} ms | {longest} ms |", pauses.len())?;
     }
     writeln!(

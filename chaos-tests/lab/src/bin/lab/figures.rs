@@ -34,8 +34,9 @@ pub(crate) struct Options {
 
 pub(crate) fn main(options: Options) -> anyhow::Result<ExitCode> {
     let (file, mut failed) = (options.directory.join(ROWS), Vec::new());
-    let chosen =
-        |name: &str| !options.draw && (options.only.is_empty() || options.only.iter().any(|it| it == name));
+    let chosen = |name: &str| {
+        !options.draw && (options.only.is_empty() || options.only.iter().any(|wanted| wanted == name))
+    };
     for name in BENCHES.into_iter().filter(|name| chosen(name)) {
         println!("\n## {name}\n");
         let (rows, reached) = run(name, options.runs)?;

@@ -16,7 +16,9 @@ use serde::Serialize;
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_lab::footprint::Footprint;
-use stead_proto::{host::FirewallTrial, order::Act, site::firewall::Firewall};
+use stead_proto::features::firewall::FirewallTrial;
+use stead_proto::features::firewall::spec::Firewall;
+use stead_proto::order::Act;
 
 /// Measure the memory, CPU and traffic of idle agents.
 #[derive(Debug, Args)]
@@ -97,7 +99,7 @@ pub(crate) fn main(options: Options) -> anyhow::Result<ExitCode> {
             costs.iter().try_for_each(|cost| serde_json::to_string(cost).map(|line| println!("{line}")))?;
         }
         let mean = |of: fn(&Cost) -> f64| costs.iter().map(of).sum::<f64>() / f64::from(NODES);
-        means.push([mean(|it| it.rss_mb), mean(|it| it.anonymous_mb), mean(|it| it.cpu_percent)]);
+        means.push([mean(|cost| cost.rss_mb), mean(|cost| cost.anonymous_mb), mean(|cost| cost.cpu_percent)]);
     }
     if let [[rss, anonymous, cpu], [rss_before, anonymous_before, cpu_before]] = means[..] {
         println!(

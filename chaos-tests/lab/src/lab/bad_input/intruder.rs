@@ -97,7 +97,7 @@ fn client_config(seed: &[u8; 32], alpn: &[u8]) -> anyhow::Result<quinn::ClientCo
     let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8.as_slice()))?;
     let spki = key.public_key().context("no public key")?.to_vec();
     let shown = Arc::new(CertifiedKey::new(vec![CertificateDer::from(spki)], key));
-    let mut config = rustls::ClientConfig::builder_with_provider(stead_node::ciphers::provider())
+    let mut config = rustls::ClientConfig::builder_with_provider(stead_node::base::ciphers::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))

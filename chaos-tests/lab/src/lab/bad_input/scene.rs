@@ -12,7 +12,7 @@ use stead_deploy::lab::process::Process;
 use stead_deploy::lab::user_namespace::{Privilege, privilege};
 use stead_deploy::lab::{Family, Topology};
 use stead_node::agent::SOCKET_NAME;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::id::Name;
 use stead_proto::order::{Act, Order};

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use stead_proto::backup::{BackupSeen, BackupStep};
+use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
+use stead_proto::features::backup::{BackupSeen, BackupStep};
+use stead_proto::features::database::spec::Engine;
 use stead_proto::limits::BACKUP_KEEP_MS_MIN;
 use stead_proto::order::Act;
-use stead_proto::site::backup::{BackupSpec, Keep, Proof};
-use stead_proto::site::database::Engine;
 
 use super::DatabaseLab;
 
@@ -108,7 +108,7 @@ impl DatabaseLab {
         for run in ["first", "after 1 % new rows"] {
             let read = "select seq_tup_read from pg_stat_user_tables where relname = 'orders'";
             let (before, count) =
-                (self.sql(0, read)?.parse::<u64>()?, self.backup_seen().map_or(0, |it| it.snapshots));
+                (self.sql(0, read)?.parse::<u64>()?, self.backup_seen().map_or(0, |seen| seen.snapshots));
             if count == 0 {
                 self.back_up(|_| ())?;
             } else {
@@ -119,7 +119,7 @@ impl DatabaseLab {
                 self.order(&Act::RunBackup { backup: self.name.clone(), prove: false })?;
             }
             let steps = self.time_steps(count, &mut on_progress)?;
-            let dump = self.backup_seen()?.newest.map_or(0, |it| it.bytes / 1_000_000);
+            let dump = self.backup_seen()?.newest.map_or(0, |snapshot| snapshot.bytes / 1_000_000);
             let stored = self.with_restic("du -s --block-size=MB \"$RESTIC_REPOSITORY\" | cut -d M -f 1")?;
             let rows = self.sql(0, read)?.parse::<u64>()? - before;
             writeln!(table, "| {run} | {steps} | {dump} MB | {stored} MB | {rows} |")?;

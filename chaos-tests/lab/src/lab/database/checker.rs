@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::database::Session;
+use stead_node::features::database::Session;
 use tokio::time::{sleep, timeout};
 
 use super::DatabaseLab;
@@ -58,7 +58,7 @@ impl Checker {
                 (server.network.try_clone()?, dialect(&lab.installation), server.programs.clone());
             let (observed, ends) = (checker.observed.clone(), checker.ends.clone());
             checker.threads.push(thread::spawn(move || {
-                run_client(&network, (client, dialect, &programs), &observed, &ends)
+                run_client(&network, client, dialect, &programs, &observed, &ends)
             }));
         }
         Ok(checker)
@@ -68,14 +68,17 @@ impl Checker {
     #[must_use]
     pub fn first_write(&self, clients: &[usize], since: Instant) -> Option<Instant> {
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
-        let later = observed.acknowledged.iter().rev().take_while(|it| it.answered > since);
-        later.filter(|it| clients.contains(&it.entry.0) && it.sent > since).map(|it| it.answered).min()
+        let later = observed.acknowledged.iter().rev().take_while(|commit| commit.answered > since);
+        later
+            .filter(|commit| clients.contains(&commit.entry.0) && commit.sent > since)
+            .map(|commit| commit.answered)
+            .min()
     }
 
     pub fn until_all_write(&self, lab: &mut DatabaseLab) -> anyhow::Result<()> {
         let now = Instant::now();
         lab.until("all clients write", |_| {
-            Ok((0..3).all(|it| self.first_write(&[it], now).is_some()).then_some(()))
+            Ok((0..3).all(|client| self.first_write(&[client], now).is_some()).then_some(()))
         })
     }
 
@@ -83,9 +86,11 @@ impl Checker {
     #[must_use]
     pub fn longest_pause(&self, clients: &[usize], since: Instant) -> Duration {
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
-        let later =
-            observed.acknowledged.iter().filter(|it| it.answered > since && clients.contains(&it.entry.0));
-        let times: Vec<Instant> = std::iter::once(since).chain(later.map(|it| it.answered)).collect();
+        let later = observed
+            .acknowledged
+            .iter()
+            .filter(|commit| commit.answered > since && clients.contains(&commit.entry.0));
+        let times: Vec<Instant> = std::iter::once(since).chain(later.map(|commit| commit.answered)).collect();
         times.iter().zip(times.iter().skip(1)).map(|(one, next)| *next - *one).max().unwrap_or_default()
     }
 
@@ -112,8 +117,12 @@ impl Checker {
         let stored: BTreeSet<Entry> = entries(&all).collect();
         ensure!(stored.len() == all.lines().count(), "an entry is stored twice");
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
-        let lost: Vec<&Entry> =
-            observed.acknowledged.iter().map(|it| &it.entry).filter(|it| !stored.contains(it)).collect();
+        let lost: Vec<&Entry> = observed
+            .acknowledged
+            .iter()
+            .map(|commit| &commit.entry)
+            .filter(|entry| !stored.contains(entry))
+            .collect();
         ensure!(lost.is_empty(), "acknowledged commits are lost: {lost:?}\n{}", lab.mesh.logs());
         let vanished: Vec<&Entry> = observed.read.difference(&stored).collect();
         ensure!(vanished.is_empty(), "commits that were read are lost: {vanished:?}\n{}", lab.mesh.logs());
@@ -135,7 +144,9 @@ impl Drop for Checker {
 
 fn run_client(
     network: &Namespace,
-    (client, dialect, programs): (usize, &Dialect, &str),
+    client: usize,
+    dialect: &Dialect,
+    programs: &str,
     observed: &Mutex<Observed>,
     ends: &AtomicBool,
 ) -> anyhow::Result<()> {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use stead_proto::site::database::Alone;
+use stead_proto::features::database::spec::Alone;
 
 use super::checker::Checker;
 use super::{APPLICATION, DatabaseLab};

@@ -1,7 +1,7 @@
 //! PostgreSQL in Docker. Each server runs its own Docker, with an image that is made of this machine's programs and
 //! laid out like the official one. `STEAD_TEST_ENTRYPOINT` may name that image's start script.
 
-use stead_proto::site::database::Installation;
+use stead_proto::features::database::spec::Installation;
 
 use super::DatabaseLab;
 

@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use anyhow::ensure;
-use stead_node::database::Session;
-use stead_proto::site::database::{Engine, Installation};
+use stead_node::features::database::Session;
+use stead_proto::features::database::spec::{Engine, Installation};
 
 /// The application's connection to PostgreSQL, on every server. Its user may write to the table `entries`.
 pub const APPLICATION: &str = "host=127.0.0.1 port=6432 user=shop password=secret dbname=postgres";

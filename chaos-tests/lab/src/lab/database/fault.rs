@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use rustix::process::Signal;
 use stead_deploy::lab::impairment::Impairment;
+use stead_proto::features::database::spec::Engine;
 use stead_proto::order::Act;
-use stead_proto::site::database::Engine;
 
 use super::checker::Checker;
 use super::engine::{Dialect, dialect};
@@ -221,7 +221,7 @@ impl Fault {
             }
             Self::Blackout => [Self::CopyLosesPower, Self::PowerIsCut]
                 .iter()
-                .try_for_each(|it| it.inject(lab, [primary, copy]))?,
+                .try_for_each(|fault| fault.inject(lab, [primary, copy]))?,
             // An earlier fault may have stopped the server.
             Self::DiskIsFull => drop(lab.server(primary)?.shell_as("root", FILL)),
             Self::CopyDiskIsFull => drop(lab.server(copy)?.shell_as("root", FILL)),

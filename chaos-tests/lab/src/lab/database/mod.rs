@@ -22,10 +22,10 @@ use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::admin::{Answer, Status};
 use stead_proto::command::Outcome;
-use stead_proto::database::{Record, Stage};
+use stead_proto::features::database::spec::{Alone, DatabaseSpec, Engine, Installation};
+use stead_proto::features::database::{Record, Stage};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::site::database::{Alone, DatabaseSpec, Engine, Installation};
 
 pub(crate) use engine::programs;
 pub use engine::{APPLICATION, MARIADB_APPLICATION};
@@ -86,7 +86,7 @@ impl DatabaseLab {
         let mut servers = Vec::new();
         for i in 0..mesh.players.len() {
             drop(mesh.stop_agent_alone(i)?);
-            servers.push(Server::start(&mesh, i, &spec.program, (dialect, programs), disks)?);
+            servers.push(Server::start(&mesh, i, &spec.program, dialect, programs, disks)?);
         }
         let mut lab = Self {
             servers,
@@ -161,7 +161,7 @@ impl DatabaseLab {
         for holder in [self.until_protected()?[0], server] {
             let to = self.mesh.player(holder)?.id;
             self.order(&Act::Move { endpoint: "www".parse()?, to })?;
-            self.until("the endpoint has moved", |lab| Ok(lab.mesh.holder().filter(|it| *it == holder)))?;
+            self.until("the endpoint has moved", |lab| Ok(lab.mesh.holder().filter(|node| *node == holder)))?;
             self.until("the database has followed", |lab| {
                 Ok((lab.until_protected()?[0] == holder).then_some(()))
             })?;

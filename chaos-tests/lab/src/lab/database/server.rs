@@ -84,7 +84,8 @@ impl Server {
         mesh: &LabMesh,
         i: usize,
         program: &Path,
-        (dialect, programs): (&'static Dialect, &str),
+        dialect: &'static Dialect,
+        programs: &str,
         disks: Disks,
     ) -> anyhow::Result<Self> {
         let node = mesh.player(i)?;

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use stead_proto::site::database::Alone;
-use stead_proto::site::files::{FilesKind, FilesSpec};
+use stead_proto::features::database::spec::Alone;
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 
 use super::DatabaseLab;
 

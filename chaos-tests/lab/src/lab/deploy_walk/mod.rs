@@ -18,7 +18,7 @@ pub use running_site::running_site_walk;
 use serde_json::Value;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{LabHost, outage};
-use stead_proto::host::access::authorized_key_options;
+use stead_proto::features::access::authorized_key_options;
 use stead_proto::time::Span;
 use stead_test_needs::write_program;
 

@@ -15,7 +15,7 @@ use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use stead_deploy::lab;
-use stead_node::sys::packet_address;
+use stead_node::base::sys::packet_address;
 
 use super::{syn, sys};
 use stead_sim::rng::Rng;

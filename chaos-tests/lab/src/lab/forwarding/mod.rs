@@ -16,7 +16,7 @@ use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT, scratch};
 use stead_deploy::lab::{Family, LabHost, namespace::Namespace};
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
-use stead_proto::forward::{Activity, Forward};
+use stead_proto::features::forwarding::{Activity, Forward};
 use stead_proto::order::Act;
 use stead_proto::report::{Report, ServiceSeen};
 
@@ -203,7 +203,7 @@ impl ForwardingLab {
     }
 
     pub fn forwarder_pid(&mut self, server: usize) -> anyhow::Result<u32> {
-        stead_node::sys::listener_of(&self.forwarder_control(server)?)?
+        stead_node::base::sys::listener_of(&self.forwarder_control(server)?)?
             .0
             .context("the forwarder is not visible")
     }

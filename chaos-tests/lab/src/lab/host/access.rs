@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use stead_proto::admin::Status;
-use stead_proto::host::access::LoginResult;
+use stead_proto::features::access::LoginResult;
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 
@@ -26,7 +26,7 @@ pub fn play(lab: &mut HostLab) -> anyhow::Result<Vec<(&'static str, Duration)>> 
         lab.mesh.stage.order(i, Act::AcceptHostKey { node, key })?;
     }
     lab.until("the keys are found, and are no change", |status| {
-        status.own.integrity.as_ref().is_some_and(|it| (it.login_keys, it.count) == (3, 0))
+        status.own.integrity.as_ref().is_some_and(|seen| (seen.login_keys, seen.count) == (3, 0))
     })?;
     let mut inbox = Inbox::open(lab)?;
     inbox.subscribe(lab)?;
@@ -72,5 +72,9 @@ fn logins(status: &Status) -> Vec<LoginResult> {
 }
 
 fn is_open(status: &Status, is_meant: fn(&IncidentKind) -> bool) -> bool {
-    status.state.incidents.iter().any(|it| it.closed_unix_ms.is_none() && is_meant(&it.matter))
+    status
+        .state
+        .incidents
+        .iter()
+        .any(|incident| incident.closed_unix_ms.is_none() && is_meant(&incident.matter))
 }

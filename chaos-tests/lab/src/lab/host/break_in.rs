@@ -98,7 +98,7 @@ pub fn enter(lab: &mut HostLab) -> anyhow::Result<usize> {
     })?;
     let inspected = succeeded(lab.stead(&format!("inspect {name}"))?)?;
     ensure!(
-        ["authorized_keys key", ":5432", "bin/postgres"].iter().all(|it| inspected.contains(it)),
+        ["authorized_keys key", ":5432", "bin/postgres"].iter().all(|text| inspected.contains(text)),
         "{inspected}"
     );
     succeeded(lab.stead(&format!("accept {name} --yes"))?)?;
@@ -115,8 +115,8 @@ pub fn stay(lab: &mut HostLab, victim: usize) -> anyhow::Result<Vec<Duration>> {
         inbox.until(lab, path)?;
         let took = begun.elapsed();
         succeeded(lab.stead(&format!("accept {name} --yes"))?)?;
-        lab.until("nothing differs", |it| {
-            it.state.integrity_in(&it.own).is_some_and(|seen| seen.count == 0)
+        lab.until("nothing differs", |status| {
+            status.state.integrity_in(&status.own).is_some_and(|seen| seen.count == 0)
         })?;
         Ok(took)
     };

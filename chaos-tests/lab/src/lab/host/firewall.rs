@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use stead_deploy::lab::LabHost;
-use stead_proto::host::FirewallTrial;
+use stead_proto::features::firewall::FirewallTrial;
+use stead_proto::features::firewall::spec::Firewall;
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
-use stead_proto::site::firewall::Firewall;
 
 use super::{ATTACKER, HostLab, WITHIN, succeeded};
 use crate::lab::bad_input::restrictions::Restriction;
@@ -188,7 +188,7 @@ pub fn guessed_passwords(lab: &mut HostLab) -> anyhow::Result<()> {
         lab.at(place, &format!("for n in 1 2 3 4 5 6; do {first} true & {second} true & done; wait"))?;
     }
     lab.until("every server has banned an address", |status| {
-        status.own.firewall.as_ref().is_some_and(|it| it.banned > 0)
+        status.own.firewall.as_ref().is_some_and(|seen| seen.banned > 0)
     })?;
     let (ssh, site) = (lab.address(2, 22)?, SocketAddr::new(lab.mesh.stage.address, 80));
     ensure!(!lab.connects(ATTACKER, ssh)? && lab.connects(ATTACKER, site)?);

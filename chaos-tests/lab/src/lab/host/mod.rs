@@ -130,7 +130,7 @@ impl HostLab {
     /// Waits until the status of every server fits.
     pub fn until(&mut self, what: &str, fits: impl Fn(&Status) -> bool) -> anyhow::Result<()> {
         self.mesh.stage.until(what, WITHIN, |stage| {
-            (0..3).all(|i| stage.status(i).is_ok_and(|it| fits(&it))).then_some(())
+            (0..3).all(|i| stage.status(i).is_ok_and(|status| fits(&status))).then_some(())
         })
     }
 

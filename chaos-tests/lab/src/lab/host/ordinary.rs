@@ -63,12 +63,13 @@ pub fn alarms(lab: &mut HostLab, i: usize, script: &str) -> anyhow::Result<Vec<S
     lab.on(i, &format!("echo >> {MARK}"))?;
     let lines = |status: &Status| {
         let incidents = status.state.incidents.iter().filter(|incident| incident.id > before);
-        let of_files =
-            incidents.filter(|it| matches!(it.matter, IncidentKind::Integrity(_) | IncidentKind::Access(_)));
+        let of_files = incidents.filter(|incident| {
+            matches!(incident.matter, IncidentKind::Integrity(_) | IncidentKind::Access(_))
+        });
         Vec::from_iter(of_files.flat_map(|incident| &incident.lines).map(ToString::to_string))
     };
     lab.until("the mark is reported", |status| {
-        ["`stead inspect", MARK].iter().all(|it| lines(status).concat().contains(it))
+        ["`stead inspect", MARK].iter().all(|text| lines(status).concat().contains(text))
     })?;
     let mut alarms = lines(&lab.mesh.stage.status(i)?);
     alarms.retain(|line| !line.starts_with(MARK) && !line.starts_with('`'));
@@ -83,14 +84,18 @@ pub fn announced_changes(lab: &mut HostLab, i: usize) -> anyhow::Result<()> {
     let (name, before) = (lab.mesh.stage.player(i)?.name.clone(), lab.mesh.stage.status(i)?.state.applied);
     succeeded(lab.stead(&format!("accept {name} --later 10m"))?)?;
     lab.on(i, edit)?;
-    lab.mesh.until_status(i, "the three changes are found", |it| {
-        it.own.integrity.as_ref().filter(|it| it.count == 3).map(drop)
+    lab.mesh.until_status(i, "the three changes are found", |status| {
+        status.own.integrity.as_ref().filter(|seen| seen.count == 3).map(drop)
     })?;
     succeeded(lab.stead(&format!("accept {name} --yes"))?)?;
-    lab.until("nothing differs", |it| it.state.integrity_in(&it.own).is_some_and(|seen| seen.count == 0))?;
+    lab.until("nothing differs", |status| {
+        status.state.integrity_in(&status.own).is_some_and(|seen| seen.count == 0)
+    })?;
     let state = lab.mesh.stage.status(i)?.state;
-    let opened =
-        state.incidents.iter().find(|it| it.id > before && matches!(it.matter, IncidentKind::Integrity(_)));
+    let opened = state
+        .incidents
+        .iter()
+        .find(|incident| incident.id > before && matches!(incident.matter, IncidentKind::Integrity(_)));
     ensure!(opened.is_none(), "{opened:?}");
     Ok(())
 }

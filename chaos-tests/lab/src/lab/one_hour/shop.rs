@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use stead_deploy::lab::{LabHost, Topology};
 use stead_proto::dns::Dns;
-use stead_proto::site::database::Engine;
+use stead_proto::features::database::spec::Engine;
 
 use crate::fakes::pebble::Pebble;
 use crate::lab::database::{self, APPLICATION};
@@ -60,7 +60,7 @@ impl Shop {
         ["names", "orders", "nginx"].iter().try_for_each(|name| fs::create_dir(directory.join(name)))?;
         let (outside, at) = (hosts.lab.namespace(NAME_SERVER)?, IpAddr::from(hosts.lab.ip4(NAME_SERVER)));
         let bind = NameServer::primary(Kind::Bind, outside, &directory.join("names"), &[at], "")?;
-        let ca = Pebble::start(outside, &directory.join("ca"), (at, 14_000), lasts.as_secs())?;
+        let ca = Pebble::start(outside, &directory.join("ca"), at, 14_000, lasts.as_secs())?;
         fs::write(directory.join("issuer.pem"), ca.issuing_root()?)?;
         let words = [("@NAMES@", at.to_string()), ("@CA@", ca.url.clone()), ("@POSTGRES@", postgres.clone())];
         let site = words
@@ -153,7 +153,8 @@ impl Shop {
     pub(super) fn provide(&mut self) -> anyhow::Result<Vec<String>> {
         let mut news = Vec::new();
         for order in fs::read_dir(self.hosts.directory.join("orders"))? {
-            let (path, name) = order.map(|it| (it.path(), it.file_name().to_string_lossy().into_owned()))?;
+            let (path, name) =
+                order.map(|file| (file.path(), file.file_name().to_string_lossy().into_owned()))?;
             match *name.split(' ').collect::<Vec<_>>().as_slice() {
                 _ if !self.done.insert(name.clone()) => {}
                 ["create", node, _] => {
@@ -188,7 +189,10 @@ impl Shop {
     }
 
     pub(super) fn machine(&self, name: &str) -> anyhow::Result<usize> {
-        MACHINES.iter().position(|it| *it == name).with_context(|| format!("no machine is named {name:?}"))
+        MACHINES
+            .iter()
+            .position(|machine| *machine == name)
+            .with_context(|| format!("no machine is named {name:?}"))
     }
 
     pub(super) fn node_on(&self, machine: usize) -> anyhow::Result<String> {

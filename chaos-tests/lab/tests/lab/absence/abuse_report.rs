@@ -10,9 +10,9 @@ use stead_deploy::lab::process::Process;
 use stead_lab::bad_input::command_line;
 use stead_lab::flood::flooder::Way;
 use stead_lab::flood::{FloodLab, Scenario};
+use stead_proto::features::abuse::spec::AbuseSpec;
+use stead_proto::features::notify::{Channel, Security};
 use stead_proto::incident::IncidentKind;
-use stead_proto::notify::{Channel, Security};
-use stead_proto::site::public::AbuseSpec;
 use stead_test_attribute::needs;
 
 use super::{STEAD, WITHIN};
@@ -30,15 +30,16 @@ fn a_mailed_abuse_report_is_valid_x_arf_with_valid_signatures() {
     let _server = receive_mail(stage, &mailbox);
     let state = stage.status(1).unwrap().state;
     let incident =
-        state.incidents.iter().rfind(|it| matches!(it.matter, IncidentKind::OutboundFlood(_))).unwrap();
+        state.incidents.iter().rfind(|found| matches!(found.matter, IncidentKind::OutboundFlood(_))).unwrap();
 
     let (id, out) = (incident.id.to_string(), directory.path().join("report"));
     let arguments = ["abuse-report", &id, "--send", "--out", out.to_str().unwrap()];
     let told = command_line::start(stage, STEAD, &arguments).unwrap().told().unwrap();
 
     assert!(told.text.contains("Sent to abuse@provider.test"), "{told:?}");
-    let mails = Vec::from_iter(fs::read_dir(mailbox.join("new")).unwrap().map(|it| it.unwrap().path()));
-    let mail = mails.iter().find(|it| fs::read_to_string(it).unwrap().contains("feedback-report")).unwrap();
+    let mails = Vec::from_iter(fs::read_dir(mailbox.join("new")).unwrap().map(|entry| entry.unwrap().path()));
+    let mail =
+        mails.iter().find(|path| fs::read_to_string(path).unwrap().contains("feedback-report")).unwrap();
     let run = |command: &mut Command| command.current_dir(directory.path()).output().unwrap();
     let read = run(Command::new("xarf-python").args(["-c", include_str!("check_mail.py")]).arg(mail));
     let (text, address) = (String::from_utf8_lossy(&read.stdout), stage.lab.ip4(LabHost::Node(1)));

@@ -11,7 +11,7 @@ use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 use stead_lab::bad_input::TestMesh;
 use stead_lab::providers::{Hetzner, Provider, TOKEN};
-use stead_node::clock::unix_ms;
+use stead_node::base::clock::unix_ms;
 use stead_proto::limits::DAY_MS;
 use stead_proto::order::Act;
 use stead_test_attribute::needs;
@@ -51,12 +51,14 @@ fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
 }
 
 fn expect(mesh: &TestMesh, check: &str, text: &str) {
-    let is_it = |it: &&Value| {
-        it["check"] == check && it["blocks"] == true && it["text"].as_str().unwrap().contains(text)
+    let is_it = |finding: &&Value| {
+        finding["check"] == check
+            && finding["blocks"] == true
+            && finding["text"].as_str().unwrap().contains(text)
     };
     let registry = if check == "domain" { format!("http://{REGISTRY}/") } else { "off".into() };
     let away = until_away(mesh, &registry, |code, away| {
-        code == 3 && away["findings"].as_array().unwrap().iter().any(|it| is_it(&it))
+        code == 3 && away["findings"].as_array().unwrap().iter().any(|finding| is_it(&finding))
     });
     println!("{}", away["findings"].as_array().unwrap().iter().find(is_it).unwrap());
 }
@@ -126,7 +128,7 @@ fn expiring_domain(mesh: &mut TestMesh) -> Box<dyn Any> {
         for (request, body) in answers {
             let (mut stream, body) = (listener.accept().unwrap().0, body.to_string());
             let head = Vec::from_iter(
-                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()),
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()),
             );
             assert!(head[0].starts_with(request), "{head:?}");
             write!(

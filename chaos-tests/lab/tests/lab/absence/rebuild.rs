@@ -5,10 +5,10 @@ use std::fs;
 use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 use stead_lab::bad_input::TestMesh;
+use stead_proto::features::rebuild::RebuildStage;
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::state::State;
-use stead_proto::upkeep::RebuildStage;
 use stead_test_attribute::needs;
 
 use super::{STEAD, WITHIN, add_to_site, launch, until, write_script};
@@ -36,7 +36,7 @@ fn is_rolled_out(state: &State) -> bool {
 }
 
 fn has_line(state: &State, text: &str) -> bool {
-    state.incidents.iter().flat_map(|it| &it.lines).any(|line| line.to_string().contains(text))
+    state.incidents.iter().flat_map(|incident| &incident.lines).any(|line| line.to_string().contains(text))
 }
 
 #[needs(root)]
@@ -88,15 +88,15 @@ fn an_isolated_server_is_replaced_by_a_new_machine_that_then_serves() {
     let old = mesh.stage.players[1].id;
     mesh.commit(0, &Act::Isolate { node: old, reason: "hostile".into() }).unwrap();
     let stage = |state: &State| state.rebuilds.last().map(|rebuild| rebuild.stage);
-    let state = until(&mut mesh, "the machine is created", |it| {
-        matches!(stage(it), Some(RebuildStage::Created { .. }))
+    let state = until(&mut mesh, "the machine is created", |state| {
+        matches!(stage(state), Some(RebuildStage::Created { .. }))
     });
     assert!(has_line(&state, "c keeps trying: status 1: unavailable"));
     assert!(!fs::read_to_string(&user_data).unwrap().contains("s3cret"));
     boot(&mut mesh, &user_data);
 
-    let state = until(&mut mesh, "only the application is missing", |it| {
-        has_line(it, "until it has healthy services")
+    let state = until(&mut mesh, "only the application is missing", |state| {
+        has_line(state, "until it has healthy services")
     });
     let new = state.member_named("b").unwrap().id;
     assert!(new != old && !state.candidates().contains(&new));
@@ -136,7 +136,7 @@ fn boot(mesh: &mut TestMesh, user_data: &std::path::Path) {
         Process::start(host, &["/bin/sh", user_data.to_str().unwrap()], &[("PATH", &path)], &log).unwrap();
     let ended = cloud_init.wait(WITHIN);
     assert!(
-        ended.is_ok_and(|it| it.success()) && cloud_init.log_tail().contains("enable --now stead"),
+        ended.is_ok_and(|status| status.success()) && cloud_init.log_tail().contains("enable --now stead"),
         "{}",
         cloud_init.log_tail()
     );

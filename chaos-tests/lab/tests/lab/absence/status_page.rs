@@ -27,8 +27,9 @@ fn get(stage: &LabMesh, at: SocketAddr, path: &str) -> Option<String> {
 }
 
 fn until_shown(mesh: &mut TestMesh, at: SocketAddr, path: &str, texts: &[&str]) -> String {
-    let shown =
-        |stage: &mut LabMesh| get(stage, at, path).filter(|it| texts.iter().all(|text| it.contains(text)));
+    let shown = |stage: &mut LabMesh| {
+        get(stage, at, path).filter(|page| texts.iter().all(|text| page.contains(text)))
+    };
     let found = mesh.stage.until(&format!("{at}{path} shows {texts:?}"), WITHIN, shown);
     found.unwrap_or_else(|error| panic!("{error:#}\n{:?}", get(&mesh.stage, at, path)))
 }
@@ -76,7 +77,7 @@ fn every_server_shows_an_outage_and_nothing_about_the_mesh() {
             Command::new("xarf-python").args(["-c", parse]).arg(copy.join("feed.xml")).output().ok()?;
         String::from_utf8(parsed.stdout)
             .ok()
-            .filter(|it| it.contains("Tom & <Jerry>") && it.contains("was unavailable"))
+            .filter(|output| output.contains("Tom & <Jerry>") && output.contains("was unavailable"))
     };
     mesh.stage.until("the feed is published", WITHIN, is_published).unwrap();
 }

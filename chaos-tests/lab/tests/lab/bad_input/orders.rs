@@ -7,7 +7,7 @@ use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 use stead_lab::bad_input::TestMesh;
 use stead_node::agent::SOCKET_NAME;
-use stead_node::identity::Identity;
+use stead_node::base::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::command::{Outcome, Refusal};
 use stead_proto::incident::IncidentKind;

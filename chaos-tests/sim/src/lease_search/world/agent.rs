@@ -19,7 +19,7 @@ impl World {
         call: impl Fn(&mut Lease, Instant, &View<'_>, &mut Vec<Output>),
     ) -> Result<(), Violation> {
         for host in 0..self.hosts.len() {
-            if self.hosts.get(host).is_some_and(|it| it.lease.holding().is_some()) {
+            if self.hosts.get(host).is_some_and(|found| found.lease.holding().is_some()) {
                 self.call(host, &call)?;
             }
         }
@@ -31,7 +31,9 @@ impl World {
         host: usize,
         call: impl FnOnce(&mut Lease, Instant, &View<'_>, &mut Vec<Output>),
     ) -> Result<(), Violation> {
-        let Some(it) = self.hosts.get_mut(host).filter(|it| it.agent == Agent::Up) else { return Ok(()) };
+        let Some(it) = self.hosts.get_mut(host).filter(|found| found.agent == Agent::Up) else {
+            return Ok(());
+        };
         let Some(entry) = it.applied.checked_sub(1).and_then(|last| self.log.get(last)) else {
             return Ok(());
         };
@@ -168,7 +170,7 @@ impl World {
         let beyond = if self.rng.chance(200_000) { self.rng.below(3) } else { 0 };
         let lag = self.draw_lag();
         let upto = self.log.len();
-        let Some(it) = self.hosts.get_mut(host).filter(|it| it.life == life) else { return Ok(()) };
+        let Some(it) = self.hosts.get_mut(host).filter(|found| found.life == life) else { return Ok(()) };
         let durable = it.applied_max.saturating_add(ahead).min(upto);
         let durable = self.log.get(durable.saturating_sub(1)).map_or(0, |entry| entry.index) + beyond;
         it.applied = it.applied.saturating_sub(back).max(1);
@@ -194,7 +196,7 @@ impl World {
     pub(super) fn resume(&mut self, host: usize, life: u64) -> Result<(), Violation> {
         let upto = self.log.len();
         let lag = self.draw_lag();
-        let Some(it) = self.hosts.get_mut(host).filter(|it| it.life == life) else { return Ok(()) };
+        let Some(it) = self.hosts.get_mut(host).filter(|found| found.life == life) else { return Ok(()) };
         let Agent::Paused(rest) = &mut it.agent else { return Ok(()) };
         let rest = std::mem::take(rest);
         it.agent = Agent::Up;

@@ -88,7 +88,7 @@ struct World {
     cuts: BTreeSet<(NodeId, NodeId)>,
     reports: BTreeMap<NodeId, Confirmation>,
     /// The record of the tiebreaker.
-    ticket: Option<String>,
+    ballot: Option<String>,
     calm_since: Option<u64>,
     served_since: Option<u64>,
     oracle: Oracle,
@@ -133,7 +133,7 @@ impl World {
             now: 0,
             cuts: BTreeSet::new(),
             reports: BTreeMap::new(),
-            ticket: None,
+            ballot: None,
             calm_since: None,
             served_since: None,
             oracle,
@@ -364,7 +364,7 @@ impl World {
     }
 
     fn report_of(&self, host: usize) -> Option<Confirmation> {
-        let it = self.hosts.get(host).filter(|it| it.agent == Agent::Up)?;
+        let it = self.hosts.get(host).filter(|found| found.agent == Agent::Up)?;
         let config = self.configs.get(self.log.get(it.applied.checked_sub(1)?)?.config)?;
         let (me, readiness) = (it.id, it.readiness);
         let (pair_confirmed, heard) = (false, Instant::ZERO);
@@ -385,7 +385,7 @@ impl World {
             Fault::Restart => self.kill(host),
             Fault::Reboot => self.reboot(host),
             Fault::Pause => {
-                if self.hosts.get(host).is_some_and(|it| it.agent == Agent::Up) {
+                if self.hosts.get(host).is_some_and(|found| found.agent == Agent::Up) {
                     self.pause(host, VecDeque::new());
                 }
             }

@@ -20,7 +20,7 @@ impl World {
     }
 
     pub(super) fn swap(&mut self, host: usize, swap: Box<Swap>) {
-        let result = swap.apply(&mut self.ticket);
+        let result = swap.apply(&mut self.ballot);
         self.log_step(|| format!("#{host} {swap:?}: {result:?}"));
         // Services get slow before they fail. A vote that comes late, and that no renewal follows, is the hardest case.
         let fails = result == Swapped::Done && swap.next.is_some() && self.rng.chance(150_000);
@@ -33,7 +33,9 @@ impl World {
     }
 
     pub(super) fn swapped(&mut self, host: usize, swap: &Swap, result: Swapped) -> Result<(), Violation> {
-        let Some(it) = self.hosts.get_mut(host).filter(|it| it.agent == Agent::Up) else { return Ok(()) };
+        let Some(it) = self.hosts.get_mut(host).filter(|found| found.agent == Agent::Up) else {
+            return Ok(());
+        };
         let now = it.clock.local(self.now);
         it.tiebreaker.answer(now, swap, result);
         if it.tiebreaker.vote(now).is_some() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
-use stead_node::web;
+use stead_node::base::web;
 
 const WITHIN: Duration = Duration::from_secs(10);
 /// How long to wait for related spans before sending a batch.

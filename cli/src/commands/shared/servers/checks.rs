@@ -34,9 +34,9 @@ pub(crate) struct Present {
     pub(crate) healthy: BTreeMap<Name, BTreeSet<Name>>,
 }
 
-/// The trial of one service's check.
+/// The dry run of one service's check.
 #[derive(Clone, Debug)]
-struct Trial {
+struct DryRun {
     service: Service,
     /// Whether a failure would cause the error page or a restart that the present site does not cause.
     can_harm: bool,
@@ -52,9 +52,9 @@ enum CheckResult {
     NotChecked(String),
 }
 
-/// The trials of a change of the site.
+/// The dry runs of a change of the site.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trials(Vec<Trial>);
+pub(crate) struct DryRuns(Vec<DryRun>);
 
 /// Ample time for the slowest check to reach its first verdict.
 pub(crate) fn deadline(site: &Site) -> Duration {
@@ -86,10 +86,10 @@ impl Present {
     }
 }
 
-impl Trials {
+impl DryRuns {
     /// The checks of `next` that are new, have changed, or begin to count.
     pub(crate) fn of(present: &Present, next: &Site) -> Self {
-        Self(next.services.values().filter_map(|service| Trial::of(present, next, service)).collect())
+        Self(next.services.values().filter_map(|service| DryRun::of(present, next, service)).collect())
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -103,7 +103,7 @@ impl Trials {
             return;
         }
         // Only what the checks need: the rest may hold secrets.
-        let services = self.0.iter().map(|trial| (trial.service.name.clone(), trial.service.clone()));
+        let services = self.0.iter().map(|dry_run| (dry_run.service.name.clone(), dry_run.service.clone()));
         let site =
             Site { services: services.collect(), endpoints: next.endpoints.clone(), ..Site::default() };
         let line = serde_json::json!(site).to_string();
@@ -127,7 +127,7 @@ impl Trials {
     /// Fails if a check would harm the site.
     pub(crate) fn refuse_harm(&self) -> Result<(), Failure> {
         let harmful =
-            Vec::from_iter(self.0.iter().filter(|trial| trial.is_harmful()).flat_map(Trial::failures));
+            Vec::from_iter(self.0.iter().filter(|dry_run| dry_run.is_harmful()).flat_map(DryRun::failures));
         if harmful.is_empty() {
             return Ok(());
         }
@@ -141,14 +141,14 @@ impl Trials {
 
     /// The services that fail on some server.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &Name> {
-        self.0.iter().filter(|trial| !trial.failures().is_empty()).map(|trial| &trial.service.name)
+        self.0.iter().filter(|dry_run| !dry_run.failures().is_empty()).map(|dry_run| &dry_run.service.name)
     }
 
     /// One line for each failure, with what follows from it.
     pub(crate) fn next_steps(&self) -> Vec<String> {
-        let steps = self.0.iter().flat_map(|trial| {
-            let restarts = if trial.service.restart.is_some() { ", and stead keeps restarting it" } else { "" };
-            trial.failures().into_iter().map(move |failure| {
+        let steps = self.0.iter().flat_map(|dry_run| {
+            let restarts = if dry_run.service.restart.is_some() { ", and stead keeps restarting it" } else { "" };
+            dry_run.failures().into_iter().map(move |failure| {
                 format!("{failure} Install or repair the application there. Until then it counts as down{restarts}.")
             })
         });
@@ -157,12 +157,12 @@ impl Trials {
 
     /// One line for each check and reason.
     pub(crate) fn not_checked(&self) -> Vec<String> {
-        let lines = self.0.iter().flat_map(|trial| {
-            let reasons = trial.servers_by(|result| match result {
+        let lines = self.0.iter().flat_map(|dry_run| {
+            let reasons = dry_run.servers_by(|result| match result {
                 CheckResult::NotChecked(why) => Some(why),
                 CheckResult::Passes | CheckResult::Fails(_) => None,
             });
-            let name = &trial.service.name;
+            let name = &dry_run.service.name;
             reasons
                 .into_iter()
                 .map(move |(why, on)| format!("The health check of {name} was not checked on {on}: {why}."))
@@ -172,29 +172,29 @@ impl Trials {
 
     /// One line for each check that passes somewhere.
     pub(crate) fn passed(&self) -> Vec<String> {
-        let lines = self.0.iter().flat_map(|trial| {
-            let passed = trial.servers_by(|result| (*result == CheckResult::Passes).then_some(""));
+        let lines = self.0.iter().flat_map(|dry_run| {
+            let passed = dry_run.servers_by(|result| (*result == CheckResult::Passes).then_some(""));
             passed
                 .into_values()
-                .map(|on| format!("The health check of {} passes on {on}.", trial.service.name))
+                .map(|on| format!("The health check of {} passes on {on}.", dry_run.service.name))
         });
         lines.collect()
     }
 
     fn record(&mut self, server: &Name, results: &Result<BTreeMap<Name, Option<String>>, String>) {
-        for trial in &mut self.0 {
-            let result = match results.as_ref().map(|results| results.get(&trial.service.name)) {
+        for dry_run in &mut self.0 {
+            let result = match results.as_ref().map(|results| results.get(&dry_run.service.name)) {
                 Ok(Some(None)) => CheckResult::Passes,
                 Ok(Some(Some(why))) => CheckResult::Fails(terminal_safe(why)),
                 Ok(None) => CheckResult::NotChecked("the server gave no result".into()),
                 Err(why) => CheckResult::NotChecked(terminal_safe(why)),
             };
-            trial.results.insert(server.clone(), result);
+            dry_run.results.insert(server.clone(), result);
         }
     }
 }
 
-impl Trial {
+impl DryRun {
     fn of(present: &Present, next: &Site, service: &Service) -> Option<Self> {
         let name = &service.name;
         let needed_by = |site: &Site| {
@@ -269,12 +269,12 @@ mod tests {
         Present { site, serving: [(name("www"), [name("a")].into())].into(), healthy }
     }
 
-    fn tried(present: &Present, next: &Site, on_a_and_b: [Option<&str>; 2]) -> Trials {
-        let mut trials = Trials::of(present, next);
+    fn tried(present: &Present, next: &Site, on_a_and_b: [Option<&str>; 2]) -> DryRuns {
+        let mut dry_runs = DryRuns::of(present, next);
         for (server, result) in ["a", "b"].into_iter().zip(on_a_and_b) {
-            trials.record(&name(server), &Ok([(name("web"), result.map(String::from))].into()));
+            dry_runs.record(&name(server), &Ok([(name("web"), result.map(String::from))].into()));
         }
-        trials
+        dry_runs
     }
 
     #[test]
@@ -301,24 +301,27 @@ mod tests {
     #[test]
     fn an_unchanged_check_is_tried_only_when_it_begins_to_count() {
         let next = site(80, "'web'");
-        assert!(Trials::of(&present(next.clone(), &["a"]), &next).is_empty());
+        assert!(DryRuns::of(&present(next.clone(), &["a"]), &next).is_empty());
         assert!(tried(&present(site(80, ""), &[]), &next, [FAILS, FAILS]).refuse_harm().is_err());
     }
 
     #[test]
     fn a_failing_check_without_consequences_is_only_reported() {
-        let trials = tried(&Present::default(), &site(80, ""), [FAILS, FAILS]);
-        assert_eq!(trials.refuse_harm(), Ok(()));
+        let dry_runs = tried(&Present::default(), &site(80, ""), [FAILS, FAILS]);
+        assert_eq!(dry_runs.refuse_harm(), Ok(()));
         assert!(
-            trials.next_steps().concat().starts_with("The health check of web fails on a and b: status 404.")
+            dry_runs
+                .next_steps()
+                .concat()
+                .starts_with("The health check of web fails on a and b: status 404.")
         );
     }
 
     #[test]
     fn a_check_that_could_not_run_is_neither_passed_nor_refused() {
-        let mut trials = Trials::of(&present(Site::default(), &[]), &site(80, "'web'"));
-        trials.mark_not_checked(&name("a"), "no ssh");
-        assert_eq!((trials.refuse_harm(), trials.passed()), (Ok(()), vec![]));
-        assert_eq!(trials.not_checked(), ["The health check of web was not checked on a: no ssh."]);
+        let mut dry_runs = DryRuns::of(&present(Site::default(), &[]), &site(80, "'web'"));
+        dry_runs.mark_not_checked(&name("a"), "no ssh");
+        assert_eq!((dry_runs.refuse_harm(), dry_runs.passed()), (Ok(()), vec![]));
+        assert_eq!(dry_runs.not_checked(), ["The health check of web was not checked on a: no ssh."]);
     }
 }

@@ -16,9 +16,9 @@ use std::path::Path;
 use std::time::Duration;
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::supplies::{find_files, install, missing_programs, package_of, place_secret};
+use stead_proto::features::files::spec::FilesKind;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
-use stead_proto::site::files::FilesKind;
 
 pub(crate) const NFT: &str = "nft";
 /// An agent of release 0.10.0 looks for its token every 10 s.

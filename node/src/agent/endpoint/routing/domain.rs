@@ -9,8 +9,8 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
 use stead_proto::time::{Instant, Span};
 
-use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
-use crate::clock;
+use super::router::{GRACE_PERIOD, HeldLease, Outcome, Router, RoutingInputs};
+use crate::base::clock;
 use crate::dns::{self, Behind, Failure, NameServers, Service};
 use crate::log_events;
 
@@ -65,7 +65,7 @@ impl DomainRouter {
             Err(why) => {
                 tracing::warn!(
                     host = self.host,
-                    why,
+                    %why,
                     "cannot check whether all name servers return this server"
                 );
             }
@@ -77,7 +77,7 @@ impl DomainRouter {
         let is_current = |(at, records): &(Instant, Records)| {
             let is_returned = |all: &NameServers| {
                 all.behind(&self.host, &records.addresses)
-                    .is_ok_and(|behind| behind.iter().all(|it| it.returns.is_none()))
+                    .is_ok_and(|behind| behind.iter().all(|server| server.returns.is_none()))
             };
             dns::is_rationed(&self.dns)
                 && *at >= held.since
@@ -137,7 +137,7 @@ impl DomainRouter {
             Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
                 Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
             }
-            Some(Err(why)) => Outcome::Blocked(why),
+            Some(Err(error)) => Outcome::Blocked(error.to_string()),
             // If the name servers are unknown, trust the service.
             Some(Ok(_)) | None => {
                 let at = *update.written.get_or_insert_with(clock::now);
@@ -151,7 +151,12 @@ impl DomainRouter {
     }
 
     /// Points the name to the addresses `own`, at which visitors reach this node.
-    pub(crate) fn point(&mut self, context: &Context, held: &HeldLease, own: &BTreeSet<IpAddr>) -> Outcome {
+    pub(crate) fn point(
+        &mut self,
+        context: &RoutingInputs,
+        held: &HeldLease,
+        own: &BTreeSet<IpAddr>,
+    ) -> Outcome {
         let (read_at, found) = match self.read(held) {
             Ok(found) => found,
             Err(failure) if self.points_elsewhere(own) => return Outcome::Failed(failure),
@@ -196,11 +201,11 @@ impl DomainRouter {
 }
 
 impl Router for DomainRouter {
-    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
+    fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
         self.point(context, held, &context.own_addresses())
     }
 
-    fn dry_run(&mut self, _: &Context) -> Outcome {
+    fn dry_run(&mut self, _: &RoutingInputs) -> Outcome {
         if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
             return Outcome::Failed(failure);
         }

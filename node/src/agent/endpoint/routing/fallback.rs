@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::domain::DomainRouter;
 use super::floating_ip::FloatingIpRouter;
-use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
+use super::router::{GRACE_PERIOD, HeldLease, Outcome, Router, RoutingInputs};
 use crate::api::Failure;
 
 pub(crate) struct Fallback {
@@ -44,7 +44,7 @@ fn target(answer: &Result<bool, Failure>, was_routed: bool, is_new: bool) -> Tar
 }
 
 impl Router for Fallback {
-    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
+    fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
         let answer = self.floating_ip.assign(context, held);
         if let Ok(is_routed) = answer {
             self.is_routed = is_routed;
@@ -65,7 +65,7 @@ impl Router for Fallback {
     }
 
     /// A server at another provider has no floating IP to check.
-    fn dry_run(&mut self, context: &Context) -> Outcome {
+    fn dry_run(&mut self, context: &RoutingInputs) -> Outcome {
         self.is_routed = false;
         self.domain.dry_run(context)
     }

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::routing::Progress;
 
-use super::router::{Context, HeldLease, Outcome, Router};
+use super::router::{HeldLease, Outcome, Router, RoutingInputs};
 use crate::api::Failure;
-use crate::clock;
+use crate::base::clock;
 use crate::floating::{self, Provider};
 use crate::log_events;
 use crate::vip::own_addresses;
@@ -28,7 +28,7 @@ impl FloatingIpRouter {
         Self { floating, address, provider: None, is_elsewhere: false }
     }
 
-    fn provider(&mut self, context: &Context) -> Result<&mut Box<dyn Provider>, Failure> {
+    fn provider(&mut self, context: &RoutingInputs) -> Result<&mut Box<dyn Provider>, Failure> {
         if self.provider.is_none() {
             let provider = floating::open(&self.floating, self.address, &context.own_addresses())?;
             let is_missing = |private: &IpAddr| own_addresses().is_ok_and(|own| !own.contains(private));
@@ -47,7 +47,7 @@ impl FloatingIpRouter {
     }
 
     /// Whether the provider routes the address to this node; requests it if not.
-    pub(crate) fn assign(&mut self, context: &Context, held: &HeldLease) -> Result<bool, Failure> {
+    pub(crate) fn assign(&mut self, context: &RoutingInputs, held: &HeldLease) -> Result<bool, Failure> {
         let begun = clock::now();
         self.is_elsewhere = !self.provider(context)?.is_routed_here()?;
         if !self.is_elsewhere {
@@ -66,7 +66,7 @@ impl FloatingIpRouter {
 }
 
 impl Router for FloatingIpRouter {
-    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
+    fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
         match self.assign(context, held) {
             Ok(true) => {
                 let (since_unix_ms, took_ms) = (clock::unix_ms(), held.held_for().as_ms());
@@ -78,7 +78,7 @@ impl Router for FloatingIpRouter {
         }
     }
 
-    fn dry_run(&mut self, context: &Context) -> Outcome {
+    fn dry_run(&mut self, context: &RoutingInputs) -> Outcome {
         let checked =
             self.provider(context).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
         match checked {

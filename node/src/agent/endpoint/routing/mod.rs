@@ -30,14 +30,14 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::{Driver, EndpointSpec};
 
-use crate::clock;
-use crate::disk::Stamp;
+use crate::base::clock;
+use crate::base::disk::Stamp;
 use crate::log_events;
 use checks::{Checks, Pace, Route};
 use domain::DomainRouter;
 use fallback::Fallback;
 use floating_ip::FloatingIpRouter;
-use router::{Context, HeldLease, Router};
+use router::{HeldLease, Router, RoutingInputs};
 
 /// How often a holder looks whether the name should list other peers, and any node whether a token was replaced.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -64,12 +64,12 @@ fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
 /// The threads, by endpoint.
 #[derive(Debug)]
 pub(crate) struct Routing {
-    context: Context,
+    context: RoutingInputs,
     threads: BTreeMap<Name, Sender<Option<Epoch>>>,
 }
 
 impl Routing {
-    pub(crate) const fn new(context: Context) -> Self {
+    pub(crate) const fn new(context: RoutingInputs) -> Self {
         Self { context, threads: BTreeMap::new() }
     }
 
@@ -121,7 +121,7 @@ impl Routing {
 
 /// The routing thread of one endpoint.
 struct Thread {
-    context: Context,
+    context: RoutingInputs,
     endpoint: Name,
     /// When the lease ends, on this node's clock in nanoseconds.
     lease: Arc<AtomicU64>,

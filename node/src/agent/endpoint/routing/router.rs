@@ -1,12 +1,12 @@
 //! The interface shared by all routing methods.
 
 use crate::api::Failure;
-use crate::clock;
+use crate::base::clock;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use stead_proto::forward::Forwarding;
+use stead_proto::features::forwarding::Forwarding;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 pub(crate) const GRACE_PERIOD: Span = Span::from_ms(10_000);
 
 #[derive(Clone, Debug)]
-pub(crate) struct Context {
+pub(crate) struct RoutingInputs {
     pub(crate) me: NodeId,
     /// This server's public addresses, if they differ from those in the roster.
     pub(crate) public: Vec<IpAddr>,
@@ -29,7 +29,7 @@ pub(crate) struct Context {
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-impl Context {
+impl RoutingInputs {
     /// The addresses at which visitors reach this node.
     pub(crate) fn own_addresses(&self) -> BTreeSet<IpAddr> {
         if !self.public.is_empty() {
@@ -85,10 +85,10 @@ pub(crate) enum Outcome {
 /// One method to route visitors to this node.
 pub(crate) trait Router: Send {
     /// Checks whether visitors are routed to this node, and requests it if not.
-    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome;
+    fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome;
 
     /// Checks that routing would work, and prepares for it.
-    fn dry_run(&mut self, context: &Context) -> Outcome;
+    fn dry_run(&mut self, context: &RoutingInputs) -> Outcome;
 
     /// Closes its clients, so that the next check reads the token again.
     fn close(&mut self);

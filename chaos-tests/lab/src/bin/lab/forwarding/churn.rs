@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use stead_lab::footprint::Footprint;
 use stead_lab::lab::forwarding::{FREE_PORTS, ForwardingLab, TIMEOUT, VISITOR};
-use stead_proto::forward::Forward;
+use stead_proto::features::forwarding::Forward;
 use stead_sim::rng::Rng;
 
 /// More than a million in an hour.

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, anyhow};
 use stead_lab::lab::forwarding::ForwardingLab;
 use stead_lab::lab::forwarding::browser::{Fallback, Seen, during};
-use stead_proto::forward::{Forward, Serve};
+use stead_proto::features::forwarding::{Forward, Serve};
 
 const HEADING: &str = "| fault | visitor | longest gap, p50 | max | failed requests |\n|---|---|---|---|---|";
 

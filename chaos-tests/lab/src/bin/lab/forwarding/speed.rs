@@ -11,7 +11,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use stead_deploy::lab::{impairment::Impairment, process::Process};
 use stead_lab::footprint::Footprint;
 use stead_lab::lab::forwarding::{FREE_PORTS, ForwardingLab, VISITOR};
-use stead_proto::forward::{Forward, limits::CONNECTIONS_MAX};
+use stead_proto::features::forwarding::Forward;
+use stead_proto::features::forwarding::limits::CONNECTIONS_MAX;
 use stead_sim::rng::Rng;
 
 const ROUNDS: usize = 5;

@@ -1,0 +1,30 @@
+//! `stead backup`.
+
+mod list;
+mod restore;
+mod run;
+
+use crate::commands::shared::session::Session;
+use crate::exit::{Exit, Failure};
+use clap::Subcommand;
+
+/// List, make and restore backups
+#[derive(Debug, Subcommand)]
+#[command(after_long_help = "\
+Examples:
+  stead backup list
+  stead backup run main --prove
+  stead backup restore main --output main.sql")]
+pub(crate) enum BackupCommand {
+    List(list::ListArgs),
+    Run(run::RunArgs),
+    Restore(restore::RestoreArgs),
+}
+
+pub(crate) async fn run(session: &Session, command: &BackupCommand) -> Result<Exit, Failure> {
+    match command {
+        BackupCommand::List(args) => list::run(session, args).await,
+        BackupCommand::Run(args) => run::run(session, args).await,
+        BackupCommand::Restore(args) => restore::run(session, args).await,
+    }
+}

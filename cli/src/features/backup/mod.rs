@@ -1,0 +1,8 @@
+//! Backups.
+
+pub(crate) mod away;
+pub(crate) mod command;
+pub(crate) mod json;
+pub(crate) mod section;
+pub(crate) mod text;
+pub(crate) mod view;

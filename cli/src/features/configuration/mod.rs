@@ -1,0 +1,4 @@
+//! Configuration files that are part of the site.
+
+pub(crate) mod section;
+pub(crate) mod source;

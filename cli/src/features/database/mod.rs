@@ -1,0 +1,7 @@
+//! PostgreSQL, MariaDB and MySQL databases.
+
+pub(crate) mod command;
+pub(crate) mod json;
+pub(crate) mod section;
+pub(crate) mod text;
+pub(crate) mod view;

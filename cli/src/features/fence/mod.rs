@@ -1,0 +1,4 @@
+//! Fencing of isolated servers.
+
+pub(crate) mod away;
+pub(crate) mod section;

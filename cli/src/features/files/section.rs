@@ -1,0 +1,80 @@
+//! Reads and writes `[files.NAME]`.
+
+use crate::files::document::{Table, ms_text};
+use crate::files::site_file::toml_text::{Lines, key, names, quoted};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::id::Name;
+use stead_proto::limits::FILES_EVERY_MS;
+use stead_proto::site::Site;
+
+const ON_EXAMPLE: &str = "[\"a\", \"b\"]";
+const EVERY_MS_DEFAULT: u32 = 5_000;
+
+/// `None` if a key is missing or invalid. That is reported.
+pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {
+    let on = table.require("on", ON_EXAMPLE).and_then(|value| value.parse_all("server name", ON_EXAMPLE));
+    let place = match (table.get("path"), table.get("sqlite")) {
+        (Some(path), None) => path.text().zip(Some(FilesKind::Directory)),
+        (None, Some(path)) => {
+            let only = site.endpoints.keys().next().filter(|_| site.endpoints.len() == 1);
+            let named =
+                if only.is_some() { table.get("endpoint") } else { table.require("endpoint", "\"www\"") };
+            let endpoint = named.and_then(|value| value.parse("name", "\"www\"")).or(only.cloned());
+            path.text().zip(endpoint.map(|endpoint| FilesKind::Sqlite { endpoint }))
+        }
+        _ => {
+            table.complain(
+                "",
+                "needs either `path` or `sqlite`; write for example path = \"/srv/app/uploads\"",
+            );
+            None
+        }
+    };
+    let every = table.get("every").and_then(|value| value.ms(FILES_EVERY_MS, "5s"));
+    table.finish();
+    let (path, kind) = place?;
+    Some(FilesSpec {
+        kind,
+        on: on?,
+        path: path.trim_end_matches('/').into(),
+        every_ms: every.unwrap_or(EVERY_MS_DEFAULT),
+    })
+}
+
+pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
+    let mut lines = Lines::under(&format!("[files.{}]", key(name)));
+    lines.set("on", names(spec.on.iter()));
+    match &spec.kind {
+        FilesKind::Directory => lines.set("path", quoted(&spec.path)),
+        FilesKind::Sqlite { endpoint } => {
+            lines.set("sqlite", quoted(&spec.path));
+            lines.set("endpoint", quoted(endpoint.as_str()));
+        }
+    }
+    lines.set("every", quoted(&ms_text(spec.every_ms)));
+    lines.0
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::files::site_file::{SiteFile, write};
+
+    #[test]
+    fn a_directory_and_its_backup_are_written_back() {
+        let text = "[files.uploads]\non = ['a', 'b']\npath = '/srv/up/'\n[files.more]\non = ['a', 'b']\npath = '/srv/upper'\n\
+                    every = '1m'\n[backup.uploads]\nto = ['c']\n[endpoint.www]\naddress = '192.0.2.1'\nports = [80]\n\
+                    [files.within]\non = ['a', 'b']\nsqlite = '/srv/up/db'\n[backup.within]\nto = ['c']\nprove.query = 'select 1'\n";
+        let site = SiteFile::parse("site.toml", text).unwrap().site;
+        assert_eq!(Vec::from_iter(site.files.values().map(|file| file.every_ms)), [60_000, 5_000, 5_000]);
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+    }
+
+    #[test]
+    fn all_errors_of_directories_are_reported_at_once() {
+        let text = "[files.a]\non = ['a']\npath = '/srv'\nevery = '1ms'\n[files.b]\non = ['a', 'b']\npath = '/srv/b'\n\
+                    [files.c]\non = ['a', 'b']\npath = '/'\n[backup.a]\nto = ['a']\nprove.query = 'select 1'\n\
+                    [files.d]\non = ['a', 'b']\nsqlite = 'x'\nendpoint = 'www'\n[files.e]\non = ['a', 'b']\n";
+        let problems = SiteFile::parse("site.toml", text).unwrap_err();
+        insta::assert_snapshot!(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    }
+}

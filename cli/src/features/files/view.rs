@@ -1,0 +1,36 @@
+//! Each directory, on each server that shares it.
+
+use super::json::Files;
+use crate::agreement::Agreement;
+use crate::words::terminal_safe;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::state::State;
+
+pub(crate) fn files(agreement: &Agreement<'_>) -> Vec<Files> {
+    let Some(state) = agreement.state() else { return Vec::new() };
+    let on_servers =
+        |name| state.files_servers(name).into_iter().map(move |node| one(agreement, state, name, node));
+    state.site.files.keys().flat_map(on_servers).collect()
+}
+
+fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Files {
+    let reported = agreement.recent_report_of(id).and_then(|report| report.files.get(name));
+    let (seen, node) = (reported.cloned().unwrap_or_default(), state.name_of(id));
+    let has_all = seen.has_all(state.files_servers(name).len());
+    Files {
+        name: name.to_string(),
+        state: match (reported, &seen.problem) {
+            (None, _) => "unknown",
+            (Some(_), Some(_)) => "failing",
+            (Some(_), None) if has_all => "ok",
+            (Some(_), None) => "copying",
+        },
+        count: seen.files,
+        bytes: seen.bytes,
+        skipped: seen.skipped,
+        waiting: seen.waiting,
+        behind_ms: seen.behind_ms.into_values().max().filter(|_| has_all),
+        problem: seen.problem.map(|problem| format!("{node} {}", terminal_safe(&problem))),
+        node,
+    }
+}

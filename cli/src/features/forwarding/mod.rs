@@ -1,0 +1,6 @@
+//! Forwarding of visitors between servers.
+
+pub(crate) mod json;
+pub(crate) mod section;
+pub(crate) mod text;
+pub(crate) mod view;

@@ -1,0 +1,25 @@
+//! Finds out whether anybody would hear of an incident.
+
+use crate::commands::away::facts::{APPLY, Facts, Finding};
+use std::collections::BTreeMap;
+
+pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let (state, mut found) = (facts.state, Vec::new());
+    let is_reached = state.told.values().flat_map(BTreeMap::values).any(|mark| mark.by.is_some());
+    let is_failing =
+        super::view::recipients(facts.agreement, state).iter().any(|recipient| recipient.failing.is_some());
+    if state.site.notify.is_empty() {
+        found.push(Finding::advice(
+            "notify",
+            "Nobody is notified of incidents.",
+            format!("Add [notify.NAME] {APPLY}."),
+        ));
+    } else if is_failing || !is_reached {
+        let text = if is_failing { "Notifications fail." } else { "No notification has ever arrived." };
+        found.push(Finding {
+            blocks: is_failing,
+            ..Finding::advice("notify", text, "Run `stead notify --test`.")
+        });
+    }
+    found
+}

@@ -1,0 +1,4 @@
+//! Rebuilds of lost servers.
+
+pub(crate) mod away;
+pub(crate) mod section;

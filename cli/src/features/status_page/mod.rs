@@ -1,0 +1,3 @@
+//! The status page.
+
+pub(crate) mod section;

@@ -1,0 +1,15 @@
+//! What every part of the agent may use: the clock, keys, files, programs and system calls.
+
+pub mod ciphers;
+pub mod clock;
+pub mod config;
+pub(crate) mod disk;
+pub(crate) mod http_request;
+pub mod identity;
+pub mod program;
+pub mod replace;
+pub(crate) mod seccomp;
+pub(crate) mod secret_file;
+pub mod sys;
+pub mod text;
+pub mod web;

@@ -1,0 +1,292 @@
+//! System calls and kernel structures for which no dependency has a safe wrapper.
+//!
+//! **Invariant.** All of the crate's unsafe code is here, and each block has a safety argument.
+#![allow(unsafe_code)]
+
+use rustix::time::{ClockId, clock_gettime};
+use socket2::SockAddr;
+use std::{
+    io,
+    os::fd::{AsFd, AsRawFd as _, OwnedFd},
+};
+use stead_proto::time::Instant;
+use tokio::io::{Interest, unix::AsyncFd};
+
+/// `AF_PACKET` of `linux/socket.h`.
+const AF_PACKET: u16 = 17;
+/// Bytes of `struct sockaddr_ll` (`linux/if_packet.h`).
+const SOCKADDR_LL_BYTES: usize = 20;
+
+/// This node's clock: `CLOCK_BOOTTIME`, which the lease gate in the kernel compares with.
+#[must_use]
+pub fn now() -> Instant {
+    let time = clock_gettime(ClockId::Boottime);
+    let (s, ns) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
+    Instant::from_ns(s.saturating_mul(1_000_000_000).saturating_add(ns))
+}
+
+/// A number that differs from node to node and from start to start.
+#[must_use]
+pub fn random() -> u64 {
+    let mut bytes = [0; 8];
+    match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
+        Ok(_) => u64::from_ne_bytes(bytes),
+        Err(_) => now().as_ns(),
+    }
+}
+
+/// The address of a packet socket (packet(7)): one interface, one ethertype.
+#[must_use]
+pub fn packet_address(ifindex: u32, ethertype: u16) -> SockAddr {
+    let mut raw = [0u8; SOCKADDR_LL_BYTES];
+    let fields =
+        AF_PACKET.to_ne_bytes().into_iter().chain(ethertype.to_be_bytes()).chain(ifindex.to_ne_bytes());
+    for (slot, byte) in raw.iter_mut().zip(fields) {
+        *slot = byte;
+    }
+    // SAFETY: the storage is valid, zeroed, larger than `raw` (128 bytes) and does not overlap it; the
+    // length says how many bytes were written, and they form a complete `sockaddr_ll`.
+    let (_, address) = unsafe {
+        SockAddr::try_init(|storage, length| {
+            core::ptr::copy_nonoverlapping(raw.as_ptr(), storage.cast::<u8>(), raw.len());
+            *length = 20;
+            Ok(())
+        })
+    }
+    .expect("the closure cannot fail");
+    address
+}
+
+/// From this size, glibc maps each allocation separately and unmaps it when it is freed (mallopt(3)).
+#[cfg(target_env = "gnu")]
+const MAPPED_FROM_BYTES: libc::c_int = 128 * 1024;
+
+/// Makes all threads share one heap. By default glibc keeps up to eight per core, and none of them shrinks.
+/// Call this before a second thread starts.
+pub fn share_free_memory() {
+    // SAFETY: it takes no pointer, and no other thread allocates yet.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, 1);
+        // glibc raises this threshold dynamically unless it is set.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_FROM_BYTES);
+    }
+}
+
+/// Returns freed memory to the system (glibc: malloc_trim(3)). Loading a BPF program temporarily needs ten
+/// times the memory that it keeps.
+pub fn give_back_memory() {
+    // SAFETY: it takes no pointer, and locks the allocator's arenas by itself.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+/// Gives the calling thread real-time priority (`SCHED_FIFO`, sched(7)). New threads do not inherit it.
+///
+/// # Errors
+/// `EPERM` without `CAP_SYS_NICE`, `EINVAL` outside of 1 to 99.
+pub fn become_realtime(priority: u8) -> io::Result<()> {
+    // The kernel's `struct sched_param` is this one field.
+    let parameters = libc::c_int::from(priority);
+    let policy = libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK;
+    // A raw system call: musl's wrapper always fails, and glibc's adds nothing.
+    // SAFETY: thread 0 is the caller. The kernel reads one `int` through the pointer, which is valid until
+    // the call returns, and writes no memory of this process.
+    let result = unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, policy, &raw const parameters) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Makes `command` start with a system service's defaults instead of the agent's settings: umask 022, no
+/// blocked signals, and no protection from the OOM killer.
+pub fn use_service_defaults(command: &mut tokio::process::Command) {
+    const PROTECTION: &std::ffi::CStr = c"/proc/self/oom_score_adj";
+    let settle = || {
+        // SAFETY: between fork and exec only async-signal-safe functions may be called (signal-safety(7)), which all of these are.
+        // The pointers are to a constant, to two bytes of one, and to a set that is on this stack.
+        unsafe {
+            libc::umask(0o022);
+            let mut none = core::mem::zeroed::<libc::sigset_t>();
+            libc::sigemptyset(&raw mut none);
+            libc::sigprocmask(libc::SIG_SETMASK, &raw const none, core::ptr::null_mut());
+            let file = libc::open(PROTECTION.as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
+            if file >= 0 {
+                libc::write(file, c"0".as_ptr().cast(), 1);
+                libc::close(file);
+            }
+        }
+        Ok(())
+    };
+    // SAFETY: `settle` allocates nothing, takes no lock and cannot panic.
+    unsafe {
+        command.pre_exec(settle);
+    }
+}
+
+/// Registers a non-blocking descriptor for read readiness. Needs a tokio runtime.
+pub fn await_reads(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    // SAFETY: an `OwnedFd` is open and keeps its number until it is dropped, and `AsyncFd` owns it.
+    let registered = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) };
+    registered.map_err(|error| error.into_parts().1)
+}
+
+/// The process ID, if visible, and the user ID of the listener at the other end of a Unix socket.
+///
+/// # Errors
+/// Those of getsockopt(2).
+pub fn listener_of(socket: &impl AsFd) -> io::Result<(Option<u32>, u32)> {
+    let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
+    let mut size: libc::socklen_t = size_of::<libc::ucred>().try_into().map_err(io::Error::other)?;
+    let fd = socket.as_fd().as_raw_fd();
+    // SAFETY: the pointers describe `peer` and `size`, which outlive the call.
+    let result = unsafe {
+        libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, (&raw mut peer).cast(), &raw mut size)
+    };
+    if result != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok((u32::try_from(peer.pid).ok().filter(|pid| *pid != 0), peer.uid))
+}
+
+/// The tcx attach points, from `enum bpf_attach_type` in `linux/bpf.h`.
+pub const TCX_INGRESS: u32 = 46;
+pub const TCX_EGRESS: u32 = 47;
+
+/// `BPF_PROG_QUERY` of `linux/bpf.h`.
+const BPF_PROG_QUERY: libc::c_int = 16;
+/// The kernel's `BPF_MPROG_MAX`.
+const PROGRAMS_MAX: usize = 64;
+
+/// The `query` of `union bpf_attr` (`linux/bpf.h`), as far as tcx needs it; the rest is zero.
+#[derive(Default)]
+#[repr(C)]
+struct ProgramQuery {
+    ifindex: u32,
+    attach_type: u32,
+    query_flags: u32,
+    attach_flags: u32,
+    program_ids: u64,
+    count: u32,
+    reserved: u32,
+    program_flags: u64,
+    link_ids: u64,
+    link_flags: u64,
+    revision: u64,
+}
+
+/// The IDs of all programs at this attach point. Needs only `CAP_NET_ADMIN`; aya's `query_tcx` also opens
+/// each program, which needs `CAP_SYS_ADMIN`.
+///
+/// # Errors
+/// Those of bpf(2).
+pub fn attached_programs(ifindex: u32, attach_type: u32) -> io::Result<Vec<u32>> {
+    let mut ids = vec![0_u32; PROGRAMS_MAX];
+    let mut query = ProgramQuery { ifindex, attach_type, ..ProgramQuery::default() };
+    query.program_ids = u64::try_from(ids.as_mut_ptr().expose_provenance()).map_err(io::Error::other)?;
+    query.count = u32::try_from(ids.len()).map_err(io::Error::other)?;
+    // SAFETY: `query` has the kernel's layout, and its size is passed. The kernel writes to it, and at most
+    // `count` IDs to `program_ids`, which points into `ids`. Both outlive the call.
+    let result =
+        unsafe { libc::syscall(libc::SYS_bpf, BPF_PROG_QUERY, &raw mut query, size_of::<ProgramQuery>()) };
+    if result != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    ids.truncate(usize::try_from(query.count).map_err(io::Error::other)?);
+    Ok(ids)
+}
+
+/// False only if the kernel says that it does not know tcx. Its version does not tell, because distributions add
+/// features to old kernels.
+#[must_use]
+pub fn has_tcx() -> bool {
+    const LOOPBACK_IFINDEX: u32 = 1;
+    let asked = attached_programs(LOOPBACK_IFINDEX, TCX_INGRESS);
+    !asked.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
+}
+
+/// Denies this thread new sockets other than TCP, new programs and io_uring, for good.
+///
+/// # Errors
+/// Without `no_new_privs`, or on another architecture than x86-64 and ARM64.
+pub fn allow_only_tcp_sockets() -> io::Result<()> {
+    install_filter(&mut super::seccomp::only_tcp_sockets()?)
+}
+
+/// Makes `command` start without a network, and unable to gain privileges or to leave its process group.
+pub(crate) fn confine(command: &mut tokio::process::Command) -> io::Result<()> {
+    let mut filter = super::seccomp::only_unix_sockets()?;
+    let install = move || {
+        rustix::thread::set_no_new_privs(true)?;
+        install_filter(&mut filter)
+    };
+    // SAFETY: `install` makes two system calls. It allocates nothing, takes no lock and cannot panic.
+    unsafe {
+        command.pre_exec(install);
+    }
+    Ok(())
+}
+
+/// Runs `work` with the file permissions of a user and a group, on this thread alone (setfsuid(2)). Unlike a change of
+/// the real user, this does not let that user send signals to the agent. Without root, nothing changes.
+pub(crate) fn with_file_rights_of<T>((user, group): (u32, u32), work: impl FnOnce() -> T) -> io::Result<T> {
+    struct Restore((u32, u32));
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            set_file_ids(self.0);
+        }
+    }
+    if !rustix::process::geteuid().is_root() {
+        return Ok(work());
+    }
+    let _restore = Restore(set_file_ids((user, group)));
+    // A failure shows only in the result of the next call.
+    if set_file_ids((user, group)) != (user, group) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    Ok(work())
+}
+
+/// Returns the user and the group that the thread had before.
+fn set_file_ids((user, group): (u32, u32)) -> (u32, u32) {
+    // SAFETY: both calls take a number, and touch no memory.
+    let (group, user) = unsafe { (libc::setfsgid(group), libc::setfsuid(user)) };
+    (user.cast_unsigned(), group.cast_unsigned())
+}
+
+fn install_filter(filter: &mut [libc::sock_filter]) -> io::Result<()> {
+    let len = u16::try_from(filter.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let program = libc::sock_fprog { len, filter: filter.as_mut_ptr() };
+    // SAFETY: `program` describes `filter`. Both outlive the call, which copies them and writes to neither.
+    let result =
+        unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use socket2::{Domain, Protocol, Socket, Type};
+
+    #[test]
+    fn a_filtered_thread_gets_only_tcp_sockets_and_starts_no_program() {
+        let filtered = std::thread::spawn(|| {
+            rustix::thread::set_no_new_privs(true).unwrap();
+            super::allow_only_tcp_sockets().unwrap();
+            Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)).unwrap();
+            for (domain, kind, protocol) in [
+                (Domain::IPV4, Type::RAW, Some(Protocol::TCP)),
+                (Domain::IPV6, Type::DGRAM, None),
+                (Domain::IPV4, Type::STREAM, Some(Protocol::MPTCP)),
+                (Domain::PACKET, Type::RAW, None),
+                (Domain::UNIX, Type::STREAM, None),
+            ] {
+                assert_eq!(
+                    Socket::new(domain, kind, protocol).unwrap_err().raw_os_error(),
+                    Some(libc::EPERM)
+                );
+            }
+            assert!(std::process::Command::new("/bin/true").status().is_err());
+        });
+        filtered.join().unwrap();
+    }
+}

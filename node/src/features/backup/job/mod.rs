@@ -1,0 +1,354 @@
+//! One backup on this server: its runs, and the reports about them.
+//!
+//! **Invariant.** Old snapshots expire right after the newest has passed all checks. Otherwise they are only thinned. No step fills the disk,
+//! which a database may share, and none runs for ever.
+
+mod archive;
+
+use std::time::{Duration, Instant};
+
+use stead_proto::features::backup::spec::BackupSpec;
+use stead_proto::features::backup::{
+    Archive, BackupSeen, BackupStep, Fetch, Ledger, Obstacle, Run, Snapshot, expendable, has_shrunk, newest,
+    time_allowed_ms,
+};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::Observation;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::error::Error;
+use super::repository::Repository;
+use super::transfer::Dump;
+use super::{Shared, scratch};
+use crate::base::clock;
+use crate::features::Context;
+use crate::log_events;
+
+const TICK: Duration = Duration::from_millis(250);
+const LEDGER: &str = "ledger.json";
+const SCRATCH: &str = "scratch";
+
+pub(super) struct Job {
+    context: Context,
+    shared: Shared,
+    name: Name,
+    spec: BackupSpec,
+    repository: Repository,
+    /// What the reports are made of. The ledger changes only between runs.
+    book: watch::Sender<Book>,
+}
+
+#[derive(Default)]
+struct Book {
+    ledger: Ledger,
+    snapshots: Vec<Snapshot>,
+    archive: Archive,
+    restorable_unix_ms: Option<[u64; 2]>,
+    step: BackupStep,
+    step_bytes: u64,
+}
+
+impl Job {
+    pub(super) fn new(context: Context, shared: Shared, name: Name, spec: BackupSpec) -> Self {
+        Self {
+            repository: Repository::of(&context.state().site, &name, &spec),
+            context,
+            shared,
+            name,
+            spec,
+            book: watch::Sender::default(),
+        }
+    }
+
+    /// Runs until it is cancelled.
+    pub(super) async fn run(self) {
+        let stored = std::fs::read(self.repository.directory.join(LEDGER)).unwrap_or_default();
+        // Without a ledger, the next run begins at once and checks everything.
+        let mut ledger: Ledger = serde_json::from_slice(&stored).unwrap_or_default();
+        if ledger.since_unix_ms == 0 {
+            ledger.since_unix_ms = clock::unix_ms();
+        }
+        // Without snapshots to list, the first run says why.
+        if self.watched(BackupStep::Idle, self.list(&mut ledger)).await.is_err() {
+            ledger.run_unix_ms = 0;
+        }
+        ledger.retry(&self.spec);
+        self.book.send_modify(|book| book.ledger = ledger.clone());
+        tokio::join!(self.report(), self.work(ledger));
+    }
+
+    async fn report(&self) {
+        let mut reported = None;
+        loop {
+            let seen = {
+                let Book { ledger, snapshots, restorable_unix_ms, step, step_bytes, .. } =
+                    &*self.book.borrow();
+                let idle = ledger.seen(&self.name, &self.spec, snapshots, clock::unix_ms());
+                BackupSeen {
+                    step: *step,
+                    step_bytes: *step_bytes,
+                    restorable_unix_ms: *restorable_unix_ms,
+                    ..idle
+                }
+            };
+            if reported.replace(seen.clone()) != reported {
+                // An error means that the core has ended.
+                self.context
+                    .publish(Observation::Backup { name: self.name.clone(), seen: seen.into() })
+                    .await;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    async fn work(&self, mut ledger: Ledger) {
+        loop {
+            sleep(TICK).await;
+            let _turn = self.shared.turn.lock().await;
+            let (state, now) = (self.context.state(), clock::unix_ms());
+            let request = state.backups.get(&self.name).copied().unwrap_or_default();
+            let due = ledger
+                .due(&self.spec, request, now)
+                .filter(|_| !state.backup_sources(&self.name, self.context.me).is_empty());
+            let Some(run) = due else { continue };
+            (ledger.run_unix_ms, ledger.answered) = (now, request.index);
+            Box::pin(self.carry_out(run, &mut ledger)).await;
+            let (path, json) =
+                (self.repository.directory.join(LEDGER), serde_json::to_vec(&ledger).unwrap_or_default());
+            if self.repository.make_directories().is_ok() {
+                // A ledger that is lost or torn costs one run.
+                let _ = tokio::fs::write(path, json).await;
+            }
+            self.book.send_modify(|book| {
+                (book.ledger, book.step, book.step_bytes) = (ledger.clone(), BackupStep::Idle, 0)
+            });
+        }
+    }
+
+    async fn carry_out(&self, run: Run, ledger: &mut Ledger) {
+        let (backup, begun) = (&self.name, Instant::now());
+        let archived = self.extend_archive(run, ledger).await.map_err(|error| self.failure("make", &error));
+        let dumped = self.dump(ledger).await.map_err(|error| self.failure("make", &error));
+        ledger.dumped(dumped.as_ref().map(drop).map_err(String::clone).and(archived));
+        let Ok(snapshot) = dumped else { return };
+        let (Snapshot { id, bytes, from, .. }, took_ms) = (&snapshot, begun.elapsed().as_millis());
+        tracing::info!(event = %log_events::BACKUP_MADE, %backup, %id, bytes, %from, took_ms, "made a backup");
+        (ledger.copy_failure, ledger.locations) = (None, self.spec.locations.clone());
+        let below = format!("{backup}/{}", self.own_name());
+        let mut ids = self.recent_pieces();
+        ids.push(snapshot.id.clone());
+        for location in &self.spec.locations {
+            if let Err(error) =
+                self.watched(BackupStep::Copying, self.repository.copy(&ids, location, &below)).await
+            {
+                ledger.copy_failure = Some(format!("{location}: {}", self.failure("copy", &error)));
+            }
+        }
+        if run.checks {
+            ledger.check_failure =
+                self.check(&snapshot, ledger).await.err().map(|error| self.failure("prove", &error));
+        }
+    }
+
+    /// Tries each source in turn. The error is that of the first.
+    async fn dump(&self, ledger: &mut Ledger) -> Result<Snapshot, Error> {
+        self.repository.make_directories()?;
+        scratch::remove(&self.repository.directory.join(SCRATCH)).await?;
+        let mut first_error = None;
+        for source in self.sources(ledger) {
+            self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
+            let Err(error) = self.watched(BackupStep::Dumping, self.with_room(self.store(source))).await
+            else {
+                self.watched(BackupStep::Dumping, self.list(ledger)).await?;
+                let made = newest(&self.book.borrow().snapshots, clock::unix_ms()).cloned();
+                let made = made.filter(|made| made.unix_ms >= ledger.run_unix_ms);
+                return made.ok_or_else(|| Error::Refused("the new snapshot is missing".into()));
+            };
+            // The cause of the failure matters more than whether these work.
+            if matches!(error, Error::DiskFull(_)) {
+                let _ = self.watched(BackupStep::Pruning, self.thin(Obstacle::DiskFull, ledger)).await;
+            } else if self.book.borrow().step_bytes > 0 {
+                let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
+            }
+            first_error.get_or_insert(error);
+        }
+        Err(first_error.unwrap_or_else(|| Error::Refused("no server has a current copy of the data".into())))
+    }
+
+    /// One that is suspected comes last.
+    fn sources(&self, ledger: &Ledger) -> Vec<NodeId> {
+        let state = self.context.state();
+        let suspect = ledger.suspect(&self.book.borrow().snapshots, ledger.run_unix_ms).map(String::from);
+        let mut sources = state.backup_sources(&self.name, self.context.me);
+        sources.sort_by_key(|source| Some(state.name_of(*source)) == suspect);
+        sources
+    }
+
+    async fn store(&self, source: NodeId) -> Result<(), Error> {
+        let (from, mut writer) = (self.context.state().name_of(source), self.repository.write()?);
+        let blame = |error| Error::Refused(format!("no dump from {from}: {error}"));
+        let mut dump = self.open(source, Fetch::Dump).await.map_err(blame)?;
+        while let Some(chunk) = dump.read().await.map_err(blame)? {
+            writer.write(&chunk).await?;
+            self.count(&chunk);
+        }
+        let bytes = self.book.borrow().step_bytes;
+        self.repository.complete(writer, bytes, &from).await
+    }
+
+    async fn open(&self, source: NodeId, fetch: Fetch) -> Result<Dump, Error> {
+        if source == self.context.me {
+            return Dump::local(&self.context.state(), &self.name, fetch).await;
+        }
+        Ok(Dump::remote(self.shared.call.clone(), source, &self.name, fetch))
+    }
+
+    async fn tidy(&self, ledger: &mut Ledger) -> Result<(), Error> {
+        self.repository.prepare().await?;
+        self.repository.tidy(&self.list(ledger).await?).await
+    }
+
+    /// Removes what the obstacle allows, with little room.
+    async fn thin(&self, obstacle: Obstacle, ledger: &mut Ledger) -> Result<(), Error> {
+        self.repository.prepare().await?;
+        let mut ids = self.expired(ledger).await?;
+        let (keep, proven, now) = (self.spec.keep, ledger.proven_unix_ms, clock::unix_ms());
+        ids.extend(
+            expendable(&self.book.borrow().snapshots, keep, proven, obstacle, now)
+                .iter()
+                .map(|snapshot| snapshot.id.clone()),
+        );
+        if !ids.is_empty() || obstacle == Obstacle::DiskFull {
+            self.repository.tidy(&ids).await?;
+        }
+        self.list(ledger).await.map(drop)
+    }
+
+    /// The IDs of the partial snapshots, and of the bases and logs that are no longer wanted.
+    async fn expired(&self, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
+        let mut ids = self.list(ledger).await?;
+        ids.extend(
+            self.book
+                .borrow()
+                .archive
+                .expired(&self.spec, clock::unix_ms())
+                .map(|snapshot| snapshot.id.clone()),
+        );
+        Ok(ids)
+    }
+
+    async fn check(&self, snapshot: &Snapshot, ledger: &mut Ledger) -> Result<(), Error> {
+        self.watched(BackupStep::Checking, self.repository.check()).await?;
+        if self.spec.proof.on.iter().any(|name| name.as_str() == self.own_name()) {
+            if let Err(error) = self.prove(snapshot).await {
+                // The cause of the failure matters more than whether this works.
+                let _ = self.watched(BackupStep::Pruning, self.thin(Obstacle::ProofFails, ledger)).await;
+                return Err(error);
+            }
+            ledger.proven_unix_ms = Some(snapshot.unix_ms);
+        }
+        if has_shrunk(&self.book.borrow().snapshots, clock::unix_ms()) {
+            self.watched(BackupStep::Pruning, self.thin(Obstacle::Shrunk, ledger)).await?;
+        } else {
+            self.watched(BackupStep::Pruning, async {
+                self.repository.expire(&self.expired(ledger).await?).await?;
+                self.list(ledger).await
+            })
+            .await?;
+        }
+        ledger.checked_unix_ms = ledger.run_unix_ms;
+        Ok(())
+    }
+
+    async fn prove(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let (backup, begun) = (&self.name, Instant::now());
+        let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
+        restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
+        self.prove_archive().await?;
+        let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
+        tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
+        Ok(())
+    }
+
+    async fn restore(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let (state, directory) = (self.context.state(), self.repository.directory.join(SCRATCH));
+        let mut server = scratch::start(&directory, &state.site, &self.spec.of, &self.spec.proof)?;
+        let mut reader = self.repository.read(snapshot)?;
+        while let Some(chunk) = reader.read().await? {
+            server.write(&chunk).await?;
+            self.count(&chunk);
+        }
+        scratch::judge(&server.first_line().await?, &state.site, &self.spec.of, &self.spec.proof)
+    }
+
+    /// Publishes the complete snapshots, and returns the IDs of the partial ones.
+    async fn list(&self, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
+        let listing = self.repository.list().await?;
+        ledger.foreign = listing.foreign;
+        self.shared.catalog.send_modify(|all| drop(all.insert(self.name.clone(), listing.complete.clone())));
+        self.book.send_modify(|book| {
+            book.restorable_unix_ms = listing.archive.restorable();
+            (book.snapshots, book.archive) = (listing.complete, listing.archive);
+        });
+        Ok(listing.partial)
+    }
+
+    /// Reports a step, and cancels it when its time is up. A dump earns its time by the bytes that arrive.
+    async fn watched<T>(
+        &self,
+        step: BackupStep,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.book.send_modify(|book| (book.step, book.step_bytes) = (step, 0));
+        let begun = Instant::now();
+        unless(work, || {
+            let book = self.book.borrow();
+            let largest = book.snapshots.iter().map(|snapshot| snapshot.bytes).max().unwrap_or_default();
+            let largest = largest.max(book.archive.for_proof().iter().map(|piece| piece.bytes).sum());
+            let bytes = if step == BackupStep::Dumping { book.step_bytes } else { largest };
+            (begun.elapsed() > Duration::from_millis(time_allowed_ms(bytes)))
+                .then_some(Error::TooSlow(step.as_str()))
+        })
+        .await
+    }
+
+    async fn with_room<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let directory = &self.repository.directory;
+        let opened = std::fs::File::open(directory).map_err(Error::at(directory))?;
+        unless(work, || {
+            crate::base::disk::ensure_room(&opened, 0).err().map(|_| Error::DiskFull(directory.clone()))
+        })
+        .await
+    }
+
+    fn count(&self, chunk: &[u8]) {
+        self.book.send_modify(|book| book.step_bytes += u64::try_from(chunk.len()).unwrap_or_default());
+    }
+
+    /// Logs a failure, and returns its text.
+    fn failure(&self, verb: &str, error: &Error) -> String {
+        tracing::warn!(event = %log_events::BACKUP_FAILED, backup = %self.name, %error, "cannot {verb} a backup");
+        stead_proto::roster::bounded_text(&error.to_string())
+    }
+
+    fn own_name(&self) -> String {
+        self.context.state().name_of(self.context.me)
+    }
+}
+
+/// Runs `work` until `objection` has one.
+async fn unless<T>(
+    work: impl Future<Output = Result<T, Error>>,
+    objection: impl Fn() -> Option<Error>,
+) -> Result<T, Error> {
+    let mut work = Box::pin(work);
+    loop {
+        if let Some(error) = objection() {
+            return Err(error);
+        }
+        if let Ok(result) = tokio::time::timeout(TICK, &mut work).await {
+            return result;
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The site's backups: one job for each that this server makes, and dumps for the servers that make others.
+//!
+//! ```text
+//!  pg_dumpall, or tar ─ transfer.rs ─▶ restic ─▶ repository ─┬─▶ S3, SFTP, a directory
+//!                                                            └─▶ scratch server, each night
+//! ```
+//!
+//! `stead_proto::features::backup` makes the decisions.
+
+mod error;
+mod job;
+mod program;
+mod recovery;
+mod repository;
+mod scratch;
+mod transfer;
+
+pub use error::Error;
+pub use program::Program;
+pub use recovery::Recovery;
+pub use repository::Repository;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use stead_proto::features::backup::Snapshot;
+use stead_proto::features::backup::spec::BackupSpec;
+use stead_proto::id::Name;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::Context;
+use crate::transport::bulk::{Asked, Call};
+
+/// The snapshots of each backup on this server, for operators.
+pub(crate) type Catalog = watch::Sender<BTreeMap<Name, Vec<Snapshot>>>;
+
+/// What the jobs of this server share.
+#[derive(Clone)]
+struct Shared {
+    call: Call,
+    catalog: Catalog,
+    /// Held during a run. A small server has room for one restic, and a source serves one dump to each peer.
+    turn: Arc<Mutex<()>>,
+}
+
+pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Asked>, catalog: Catalog) {
+    let shared = Shared { call, catalog, turn: Arc::default() };
+    tokio::join!(transfer::serve(context.me, context.states.clone(), asked), keep_jobs(context, shared));
+}
+
+/// A job ends with its settings. Its repository stays.
+async fn keep_jobs(mut context: Context, shared: Shared) {
+    let (mut tasks, mut jobs) = (JoinSet::new(), BTreeMap::<Name, (BackupSpec, AbortHandle)>::new());
+    loop {
+        let state = context.states.borrow_and_update().clone();
+        let wanted = |name: &Name| {
+            state.site.backups.get(name).filter(|_| state.backup_servers(name).contains(&context.me))
+        };
+        for (name, (_, task)) in
+            jobs.extract_if(.., |name, (spec, task)| task.is_finished() || wanted(name) != Some(spec))
+        {
+            task.abort();
+            shared.catalog.send_modify(|all| drop(all.remove(&name)));
+        }
+        while tasks.try_join_next().is_some() {}
+        for (name, spec) in state.site.backups.keys().filter_map(|name| Some((name, wanted(name)?))) {
+            jobs.entry(name.clone()).or_insert_with(|| {
+                (
+                    spec.clone(),
+                    tasks.spawn(
+                        job::Job::new(context.clone(), shared.clone(), name.clone(), spec.clone()).run(),
+                    ),
+                )
+            });
+        }
+        if context.states.changed().await.is_err() {
+            return;
+        }
+    }
+}

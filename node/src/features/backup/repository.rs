@@ -1,0 +1,320 @@
+//! This server's restic repository for one backup, and its copies outside the mesh.
+//!
+//! **Invariant.** Only a snapshot with the tag `complete`, `base` or `log` counts. It gets that tag after its source has
+//! confirmed the end, because restic also saves what it has read if the agent dies.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use stead_proto::features::backup::spec::BackupSpec;
+use stead_proto::features::backup::{Archive, Piece, Snapshot};
+use stead_proto::features::database::Position;
+use stead_proto::id::Name;
+use stead_proto::site::Site;
+use tokio::process::Command;
+use zeroize::Zeroizing;
+
+use super::error::Error;
+use super::program::Program;
+use crate::api::{setting, unix_ms};
+
+const COMPLETE: &str = "complete";
+const PARTIAL: &str = "partial";
+const BASE: &str = "base";
+const LOG: &str = "log";
+/// The name of the only file in a base or a log.
+const PIECE_FILE: &str = "data.tar";
+/// Each night reads another random part, so all data is read within weeks.
+const CHECK: [&str; 2] = ["check", "--read-data-subset=15%"];
+const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"];
+
+#[derive(Debug)]
+pub struct Repository {
+    /// Holds the repository, and whatever else belongs to this backup.
+    pub(super) directory: PathBuf,
+    spec: BackupSpec,
+    /// The name of the only file in each snapshot.
+    file: &'static str,
+}
+
+/// All snapshots of a repository.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// The oldest first.
+    pub complete: Vec<Snapshot>,
+    pub archive: Archive,
+    /// The IDs of those that were interrupted.
+    pub(super) partial: Vec<String>,
+    /// How many stead did not make.
+    pub(super) foreign: u32,
+}
+
+/// An item of `restic snapshots --json`.
+#[derive(Deserialize)]
+struct Listed {
+    short_id: String,
+    time: String,
+    tags: Option<Vec<String>>,
+}
+
+impl Repository {
+    #[must_use]
+    pub fn of(site: &Site, name: &Name, spec: &BackupSpec) -> Self {
+        let file = if site.files.contains_key(&spec.of) { "dump.tar" } else { "dump.sql" };
+        Self { directory: Path::new(&spec.directory).join(name.as_str()), spec: spec.clone(), file }
+    }
+
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.directory.join("repository")
+    }
+
+    /// # Errors
+    /// If restic, the repository or its password is missing.
+    pub async fn list(&self) -> Result<Listing, Error> {
+        parse_listing(&self.run(&["snapshots", "--json", "--no-lock"]).await?)
+    }
+
+    /// Starts a program that prints a snapshot's dump. It takes no lock, so it never holds up a backup.
+    ///
+    /// # Errors
+    /// If restic is missing.
+    pub fn read(&self, snapshot: &Snapshot) -> Result<Program, Error> {
+        self.print(&snapshot.id, self.file)
+    }
+
+    pub(super) fn read_piece(&self, piece: &Piece) -> Result<Program, Error> {
+        self.print(&piece.id, PIECE_FILE)
+    }
+
+    /// Must succeed before anything is written or deleted there.
+    pub(super) fn make_directories(&self) -> Result<(), Error> {
+        [Path::new(&self.spec.directory), &self.directory].into_iter().try_for_each(make_directory)
+    }
+
+    /// Creates what is missing, and removes the locks of processes that have ended.
+    pub(super) async fn prepare(&self) -> Result<(), Error> {
+        self.make_directories()?;
+        if !self.path().join("config").exists() {
+            self.run(&["init"]).await?;
+        }
+        if fs::read_dir(self.path().join("locks")).is_ok_and(|mut locks| locks.next().is_some()) {
+            self.run(&["unlock"]).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a program that stores its input. Follow with [`Self::complete`].
+    pub(super) fn write(&self) -> Result<Program, Error> {
+        self.store(self.file)
+    }
+
+    /// Follow with [`Self::complete_piece`].
+    pub(super) fn write_piece(&self) -> Result<Program, Error> {
+        self.store(PIECE_FILE)
+    }
+
+    pub(super) async fn complete(&self, writer: Program, bytes: u64, from: &str) -> Result<(), Error> {
+        self.tag(writer, &format!("{COMPLETE},bytes={bytes},from={from}")).await
+    }
+
+    /// Restic chooses the ID.
+    pub(super) async fn complete_piece(&self, writer: Program, piece: &Piece) -> Result<(), Error> {
+        let Piece { unix_ms, bytes, lineage, begin, end, .. } = piece;
+        let text = |Position { timeline, lsn }: &Position| format!("{timeline}-{lsn}");
+        let kind = end.as_ref().map_or(BASE.into(), |end| format!("{LOG},end={}", text(end)));
+        self.tag(
+            writer,
+            &format!("{kind},begin={},at={unix_ms},bytes={bytes},lineage={lineage}", text(begin)),
+        )
+        .await
+    }
+
+    pub(super) async fn check(&self) -> Result<(), Error> {
+        self.run(&CHECK).await.map(drop)
+    }
+
+    /// Removes these snapshots, and the dumps that the site no longer wants.
+    pub(super) async fn expire(&self, ids: &[String]) -> Result<(), Error> {
+        self.forget(ids).await?;
+        let (keep, last) = (self.spec.keep, self.spec.keep_last());
+        let policy = format!(
+            "forget --tag={COMPLETE} --group-by= --keep-within={}h --keep-last={last} --keep-daily={} --keep-monthly={}",
+            keep.within_ms.div_ceil(3_600_000),
+            keep.daily,
+            keep.monthly
+        );
+        self.run(&Vec::from_iter(policy.split(' '))).await?;
+        self.run(&["prune"]).await.map(drop)
+    }
+
+    /// Removes these snapshots, and frees what interrupted dumps have left. It needs hardly any room, so it works on a full disk.
+    pub(super) async fn tidy(&self, ids: &[String]) -> Result<(), Error> {
+        self.forget(ids).await?;
+        self.run(&["prune", "--max-repack-size=0"]).await.map(drop)
+    }
+
+    /// Copies snapshots into the repository `below` a location. Nothing there is ever deleted, except locks.
+    pub(super) async fn copy(&self, ids: &[String], location: &str, below: &str) -> Result<(), Error> {
+        if location.starts_with('/') {
+            // Restic would create it, although a disk that is not mounted is the likely cause.
+            fs::metadata(location).map_err(Error::at(location))?;
+        }
+        let credentials =
+            self.spec.credentials_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
+        let run = async |verb: &str, arguments: &[String]| {
+            let mut restic = self.restic(Path::new(&format!("{location}/{below}")))?;
+            restic.arg(verb).args(arguments).arg("--from-repo").arg(self.path());
+            restic.args(["--from-password-file", &self.spec.password_file]);
+            restic.envs(CREDENTIALS.into_iter().filter_map(|key| Some((key, setting(&credentials, key)?))));
+            Program::start(&mut restic)?.finish().await.map(drop)
+        };
+        let Err(error) = run("copy", ids).await else { return Ok(()) };
+        match run("init", &["--copy-chunker-params".into()]).await {
+            Ok(()) => run("copy", ids).await,
+            Err(_) => Err(error),
+        }
+    }
+
+    fn print(&self, id: &str, file: &str) -> Result<Program, Error> {
+        Program::start(self.restic(&self.path())?.args(["dump", "--no-lock", id, file]))
+    }
+
+    fn store(&self, file: &str) -> Result<Program, Error> {
+        let arguments =
+            ["backup", "--json", "--quiet", "--stdin", "--stdin-filename", file, "--tag", PARTIAL];
+        Program::start(self.restic(&self.path())?.args(arguments))
+    }
+
+    async fn tag(&self, writer: Program, tags: &str) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Summary {
+            snapshot_id: String,
+        }
+        let output = writer.finish().await?;
+        let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+        let Summary { snapshot_id } = serde_json::from_slice(last)?;
+        self.run(&["tag", "--set", tags, &snapshot_id]).await.map(drop)
+    }
+
+    async fn forget(&self, ids: &[String]) -> Result<(), Error> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        Program::start(self.restic(&self.path())?.arg("forget").args(ids))?.finish().await.map(drop)
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, Error> {
+        Program::start(self.restic(&self.path())?.args(arguments))?.finish().await
+    }
+
+    fn restic(&self, repository: &Path) -> Result<Command, Error> {
+        read_secret(&self.spec.password_file)?;
+        let mut restic = Command::new("restic");
+        restic.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path))).current_dir("/");
+        // Its temporary files belong on the disk whose room is watched, and it gets one processor.
+        restic.env("TMPDIR", &self.directory).env("GOMAXPROCS", "1");
+        restic.args(["--no-cache", "--password-file", &self.spec.password_file, "--repo"]).arg(repository);
+        Ok(restic)
+    }
+}
+
+/// A dump can run programs during its proof, so they must not be able to read this.
+fn read_secret(path: &str) -> Result<Zeroizing<String>, Error> {
+    if fs::metadata(path).map_err(Error::at(path))?.mode() & 0o077 != 0 {
+        return Err(Error::OpenSecret(path.into()));
+    }
+    fs::read_to_string(path).map(Zeroizing::new).map_err(Error::at(path))
+}
+
+/// The scratch server's user must be able to pass through it, and nobody may put links into it.
+fn make_directory(path: &Path) -> Result<(), Error> {
+    if !path.exists() {
+        path.parent().map(make_directory).transpose()?;
+        let made =
+            fs::create_dir(path).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o711)));
+        made.map_err(Error::at(path))?;
+    }
+    let found = fs::metadata(path).map_err(Error::at(path))?;
+    if found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o022 != 0 {
+        return Err(Error::OpenDirectory(path.into()));
+    }
+    Ok(())
+}
+
+fn parse_listing(json: &[u8]) -> Result<Listing, Error> {
+    let mut listing = Listing::default();
+    for listed in serde_json::from_slice::<Option<Vec<Listed>>>(json)?.unwrap_or_default() {
+        match (listed.as_complete(), listed.as_piece()) {
+            (Some(snapshot), _) => listing.complete.push(snapshot),
+            (None, Some(piece)) => listing.archive.0.push(piece),
+            (None, None) if listed.tag(PARTIAL) == Some("") => listing.partial.push(listed.short_id),
+            (None, None) => listing.foreign += 1,
+        }
+    }
+    listing.complete.sort_by_key(|snapshot| snapshot.unix_ms);
+    listing.archive.0.sort_by_key(|piece| piece.unix_ms);
+    Ok(listing)
+}
+
+impl Listed {
+    fn as_complete(&self) -> Option<Snapshot> {
+        self.tag(COMPLETE).filter(|rest| rest.is_empty())?;
+        Some(Snapshot {
+            id: self.short_id.clone(),
+            unix_ms: unix_ms(&self.time)?,
+            bytes: self.tag("bytes=")?.parse().ok()?,
+            from: self.tag("from=")?.into(),
+        })
+    }
+
+    fn as_piece(&self) -> Option<Piece> {
+        let position = |start| {
+            let (timeline, lsn) = self.tag(start)?.split_once('-')?;
+            Some(Position { timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? })
+        };
+        let number = |start| self.tag(start)?.parse().ok();
+        Some(Piece {
+            id: self.short_id.clone(),
+            unix_ms: number("at=")?,
+            bytes: number("bytes=")?,
+            lineage: number("lineage=")?,
+            begin: position("begin=")?,
+            end: if self.tag(BASE) == Some("") { None } else { Some(position("end=")?) },
+        })
+    }
+
+    /// The rest of the tag that begins so.
+    fn tag(&self, start: &str) -> Option<&str> {
+        self.tags.iter().flatten().find_map(|tag| tag.strip_prefix(start))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_complete_snapshots_count() {
+        let json = r#"[
+            {"short_id": "b", "time": "1970-01-01T01:00:02.5+01:00", "tags": ["complete", "bytes=7", "from=web2"]},
+            {"short_id": "a", "time": "1970-01-01T00:00:01Z", "tags": ["from=web1", "bytes=6", "complete"]},
+            {"short_id": "f", "time": "", "tags": ["log", "end=2-9", "begin=1-5", "at=8", "bytes=3", "lineage=4"]},
+            {"short_id": "g", "time": "", "tags": ["base", "begin=1-5", "at=7", "bytes=3", "lineage=4"]},
+            {"short_id": "c", "time": "1970-01-01T00:00:03Z", "tags": ["partial"]},
+            {"short_id": "d", "time": "1970-01-01T00:00:04Z", "tags": ["partially"]},
+            {"short_id": "e", "time": "1970-01-01T00:00:05Z"}
+        ]"#;
+        let listing = parse_listing(json.as_bytes()).unwrap();
+        let complete = listing
+            .complete
+            .iter()
+            .map(|snapshot| (snapshot.id.as_str(), snapshot.unix_ms, snapshot.bytes, snapshot.from.as_str()));
+        assert_eq!(Vec::from_iter(complete), [("a", 1_000, 6, "web1"), ("b", 2_500, 7, "web2")]);
+        assert_eq!(listing.archive.resume_at(4), Some(Position { timeline: 2, lsn: 9 }));
+        assert_eq!((listing.partial, listing.foreign), (vec!["c".to_owned()], 2));
+        assert_eq!(parse_listing(b"null").unwrap(), Listing::default());
+    }
+}

@@ -1,0 +1,163 @@
+//! The scratch server that a dump is restored into.
+//!
+//! **Invariant.** A dump is a program from another server. It runs as `nobody` without a network, and none of its
+//! processes outlives the proof.
+
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt as _, chown};
+use std::path::Path;
+
+use stead_proto::features::backup::spec::Proof;
+use stead_proto::features::database::spec::{Engine, Installation};
+use stead_proto::features::files::spec::FilesKind;
+use stead_proto::id::Name;
+use stead_proto::site::Site;
+use tokio::process::Command;
+
+use super::error::Error;
+use super::program::Program;
+use crate::features::database::programs_of;
+
+/// `initdb` needs a user that has a name.
+const NOBODY: u32 = 65_534;
+
+const POSTGRES_SETTINGS: &str = "
+listen_addresses = ''
+dynamic_shared_memory_type = mmap
+shared_buffers = 32MB
+wal_level = minimal
+max_wal_senders = 0
+max_wal_size = 256MB
+max_locks_per_transaction = 1024
+max_parallel_workers = 0
+fsync = off
+full_page_writes = off
+autovacuum = off
+jit = off";
+
+/// Restores its input as docs/backups.md tells an operator to. The first trap is
+/// for an agent that has died. Every dump tries to create the role that exists already. From PostgreSQL 16 on, it also names
+/// who has granted each role, which fails for a first superuser of another name.
+const RESTORE_POSTGRES: &str = r#"
+trap 'kill -KILL 0' EXIT
+export PGDATA="$PWD/data" PGHOST="$PWD" PGUSER=postgres
+initdb --no-sync --auth=trust --username=postgres --encoding=UTF8 --locale=C < /dev/null > /dev/null
+cat >> data/postgresql.conf << END
+$SETTINGS
+unix_socket_directories = '$PWD'
+END
+trap 'pg_ctl stop --silent --mode=immediate || true; kill -KILL 0' EXIT
+pg_ctl start --silent --timeout=600 --log=log < /dev/null || { tail -n 3 log >&2; exit; }
+psql -Xq --dbname=postgres > /dev/null 2> errors || { tail -n 3 errors >&2; exit; }
+if grep -v -e 'role "postgres" already exists' -e 'permission denied to grant privileges as role' errors | grep -m 1 ERROR: >&2; then exit; fi"#;
+
+/// Prints the answer to `$QUERY`.
+pub(super) const ASK_POSTGRES: &str = r#"
+answer=$(PGDATABASE=$DATABASE psql -XAtq --command="$QUERY" < /dev/null)
+pg_ctl stop --silent --mode=immediate
+echo "$answer""#;
+
+/// Both for MariaDB or MySQL, with one of the next two between these parts. The server stays open when the dump
+/// replaces its accounts, because it does not read them again.
+const RESTORE_MYSQLD: [&str; 2] = [
+    r#"
+trap 'kill -KILL 0' EXIT
+own="--no-defaults --datadir=$PWD/data --tmpdir=$PWD --socket=$PWD/socket --log-error=$PWD/log --skip-networking --innodb-use-native-aio=0"
+client="--no-defaults --socket=$PWD/socket --binary-mode --max-allowed-packet=1G -Ns"
+fail() { grep -m 1 ERROR log >&2; exit; }"#,
+    r#"
+$server --event-scheduler=OFF --innodb-flush-log-at-trx-commit=0 --innodb-doublewrite=0 --max-allowed-packet=1G < /dev/null > /dev/null 2>&1 &
+until $client -e 'do 0' 2> /dev/null; do
+    kill -0 $! || fail
+    sleep 0.1
+done
+$client > /dev/null
+answer=$($client --database="$DATABASE" --execute="$QUERY" < /dev/null)
+echo "$answer""#,
+];
+const BEGIN_MARIADB: &str = r#"
+mariadb-install-db $own --skip-test-db --skip-name-resolve < /dev/null > /dev/null 2>&1 || fail
+server="mariadbd $own --skip-grant-tables" client="mariadb $client --skip-ssl --skip-print-query-on-error""#;
+const BEGIN_MYSQL: &str = r#"
+server="mysqld $own --skip-log-bin --loose-mysqlx=0 --secure-file-priv=NULL" client="mysql $client --user=root"
+$server --initialize-insecure < /dev/null > /dev/null 2>&1 || fail"#;
+
+/// Unpacks its input, and prints the number of files.
+const UNPACK: &str =
+    "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
+
+/// The same for the archive of a SQLite database.
+const UNPACK_SQLITE: &str = r#"
+tar --extract --to-stdout > database
+cat > /dev/null
+damage=$(sqlite3 database 'pragma integrity_check(1)')
+[ "$damage" = ok ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
+answer=$(sqlite3 database "$QUERY")
+echo "$answer""#;
+
+/// Starts a program in the new `directory` that restores the data `of` the site. Write the dump to it, and give its
+/// first line to [`judge`].
+pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> Result<Program, Error> {
+    let [begin, end] = RESTORE_MYSQLD;
+    let (script, needed) = match site.databases.get(of).map(|spec| (spec.engine(), &spec.installation)) {
+        Some((Engine::Postgres, it)) => {
+            ([RESTORE_POSTGRES, ASK_POSTGRES].concat(), programs_of(it).join("initdb"))
+        }
+        Some((Engine::MariaDb, Installation::MySql)) => {
+            ([begin, BEGIN_MYSQL, end].concat(), "/usr/sbin/mysqld".into())
+        }
+        Some((Engine::MariaDb, _)) => ([begin, BEGIN_MARIADB, end].concat(), "/usr/sbin/mariadbd".into()),
+        None if is_directory(site, of) => (UNPACK.into(), "/bin/tar".into()),
+        None => (UNPACK_SQLITE.into(), "/usr/bin/sqlite3".into()),
+    };
+    Program::start(command(directory, &script, &needed)?.envs(question(proof)))
+}
+
+/// Makes `directory`, and a confined command that runs `script` there. It finds the programs beside `needed`.
+pub(super) fn command(directory: &Path, script: &str, needed: &Path) -> Result<Command, Error> {
+    if !needed.exists() {
+        let needed = needed.display();
+        return Err(Error::Refused(format!(
+            "{needed} is missing. Install it there, or leave this server out of `prove.on`"
+        )));
+    }
+    let made = fs::DirBuilder::new().mode(0o700).create(directory);
+    made.and_then(|()| chown(directory, Some(NOBODY), Some(NOBODY))).map_err(Error::at(directory))?;
+    let mut command = Command::new("/bin/sh");
+    command.args(["-ec", script]).uid(NOBODY).gid(NOBODY).current_dir(directory).env_clear();
+    command.env("PATH", format!("{}:/usr/bin:/bin", needed.with_file_name("").display()));
+    command.envs([("LC_ALL", "C"), ("SETTINGS", POSTGRES_SETTINGS)]);
+    crate::base::sys::confine(&mut command)?;
+    Ok(command)
+}
+
+pub(super) fn question(proof: &Proof) -> [(&str, &str); 2] {
+    [("DATABASE", &proof.database), ("QUERY", proof.query.as_deref().unwrap_or("select 1"))]
+}
+
+pub(super) fn judge(answer: &str, site: &Site, of: &Name, proof: &Proof) -> Result<(), Error> {
+    let (what, least) = match proof.query {
+        Some(_) => ("the query returned", proof.least),
+        None if is_directory(site, of) => ("the number of files is", proof.least),
+        None => return Ok(()),
+    };
+    // Only the whole part of a number matters.
+    let number = match answer.split('.').next().unwrap_or_default() {
+        "t" => Some(1),
+        "f" => Some(0),
+        digits => digits.parse::<i128>().ok(),
+    };
+    match number {
+        Some(number) if number >= least.into() => Ok(()),
+        Some(number) => Err(Error::Refused(format!("{what} {number}, which is less than {least}"))),
+        None => Err(Error::Refused("the query must return one number".into())),
+    }
+}
+
+fn is_directory(site: &Site, name: &Name) -> bool {
+    site.files.get(name).is_some_and(|spec| spec.kind == FilesKind::Directory)
+}
+
+pub(super) async fn remove(directory: &Path) -> Result<(), Error> {
+    Program::start(&mut crate::base::disk::remove_command([directory]))?.finish().await.map(drop)
+}

@@ -1,0 +1,266 @@
+//! A dump on its way from the server that has the data to one that stores it.
+//!
+//! **Invariant.** A dump ends only with [`Chunk::End`], which follows the success of the program that made it. Each
+//! peer has at most one dump, and only of a backup that the site has it make.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
+use serde::{Deserialize, Serialize};
+use stead_proto::codec::{self, versions::is_default};
+use stead_proto::features::backup::Fetch;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::roster::bounded_text;
+use stead_proto::state::State;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet, block_in_place};
+use tokio::time::{sleep, timeout};
+
+use super::error::Error;
+use super::program::{CHUNK_BYTES, Program};
+use crate::transport::Reply;
+use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
+
+/// A slow dump is answered with [`Chunk::NotYet`], because calls that time out cost the connection.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// A dump that nobody reads holds locks.
+const UNREAD_MAX: Duration = Duration::from_secs(60);
+const ATTEMPTS_MAX: usize = 3;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Read {
+    backup: Name,
+    /// Random. A new one begins a new dump.
+    dump: u64,
+    /// From 0. The last one may be read again.
+    chunk: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    fetch: Fetch,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Chunk {
+    /// Deflate (RFC 1951).
+    Data(#[serde(with = "serde_bytes")] Vec<u8>),
+    NotYet,
+    End,
+    Failed(String),
+}
+
+pub(super) enum Dump {
+    Local(Program),
+    Remote(Remote),
+}
+
+pub(super) struct Remote {
+    call: Call,
+    from: NodeId,
+    next: Read,
+}
+
+struct Serving {
+    dump: u64,
+    reads: mpsc::Sender<(u64, Reply)>,
+    task: AbortHandle,
+}
+
+impl Dump {
+    pub(super) async fn local(state: &State, backup: &Name, fetch: Fetch) -> Result<Self, Error> {
+        let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
+        let command = match (of.and_then(|of| site.databases.get(of)), of.and_then(|of| site.files.get(of))) {
+            (Some(spec), _) => crate::features::database::dump_command(spec, state.cluster, fetch)
+                .await
+                .map_err(|error| error.to_string()),
+            (None, Some(spec)) => {
+                crate::features::files::dump_command(spec).map_err(|error| error.to_string())
+            }
+            (None, None) => Err("the site no longer has this backup".into()),
+        };
+        Program::start(&mut command.map_err(Error::Refused)?).map(Self::Local)
+    }
+
+    pub(super) fn remote(call: Call, from: NodeId, backup: &Name, fetch: Fetch) -> Self {
+        Self::Remote(Remote {
+            call,
+            from,
+            next: Read { backup: backup.clone(), dump: crate::base::sys::random(), chunk: 0, fetch },
+        })
+    }
+
+    /// `None` once the dump is complete. The caller sets the deadline.
+    pub(super) async fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        match self {
+            Self::Local(program) => program.read().await,
+            Self::Remote(remote) => remote.read().await,
+        }
+    }
+}
+
+impl Remote {
+    async fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        let (damaged, mut attempts) = (|| Error::Refused("it sent a damaged dump".into()), 0);
+        loop {
+            let chunk = match (self.call)(self.from, encode(&self.next)).await {
+                Ok(frame) => codec::decode(&frame, FRAME_BYTES_MAX).map_err(|_| damaged())?,
+                Err(error) if attempts + 1 == ATTEMPTS_MAX => return Err(Error::Refused(error.to_string())),
+                Err(_) => {
+                    attempts += 1;
+                    Chunk::NotYet
+                }
+            };
+            match chunk {
+                Chunk::Data(data) => {
+                    self.next.chunk += 1;
+                    return decompress_to_vec_with_limit(&data, CHUNK_BYTES).map(Some).map_err(|_| damaged());
+                }
+                Chunk::NotYet => sleep(ATTEMPT_PAUSE).await,
+                Chunk::End => return Ok(None),
+                Chunk::Failed(why) => return Err(Error::Refused(bounded_text(&why))),
+            }
+        }
+    }
+}
+
+/// Answers the peers that read dumps of this server's data.
+pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut asked: mpsc::Receiver<Asked>) {
+    let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
+    while let Some((peer, frame, reply)) = asked.recv().await {
+        while tasks.try_join_next().is_some() {}
+        let Ok(Read { backup, dump, chunk, fetch }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
+            continue;
+        };
+        let state = states.borrow().clone();
+        let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
+        if !state.backup_servers(&backup).contains(&peer) {
+            reply.send(failed("the site does not let this server read this data"));
+            continue;
+        }
+        if is_new && (chunk > 0 || !state.backup_sources(&backup, peer).contains(&me)) {
+            reply.send(failed("its agent has restarted, or its copy is not current"));
+            continue;
+        }
+        if is_new {
+            let (reads, receiver) = mpsc::channel(1);
+            let task =
+                tasks.spawn(async move { send(Dump::local(&state, &backup, fetch).await, receiver).await });
+            all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
+        }
+        // The peer sees a dropped request, and tries again.
+        drop(all.get(&peer).map(|serving| serving.reads.try_send((chunk, reply))));
+    }
+}
+
+async fn send(dump: Result<Dump, Error>, mut reads: mpsc::Receiver<(u64, Reply)>) {
+    let (sender, mut frames) = mpsc::channel(1);
+    let produce = async {
+        let ended = async {
+            let mut dump = dump?;
+            while let Some(data) = dump.read().await? {
+                let frame = block_in_place(|| encode(&Chunk::Data(compress_to_vec(&data, 1))));
+                drop(sender.send(frame).await);
+            }
+            Ok::<_, Error>(encode(&Chunk::End))
+        };
+        drop(sender.send(ended.await.unwrap_or_else(|error| failed(&error.to_string()))).await);
+        std::future::pending().await
+    };
+    let answer = async {
+        let (mut next, mut last) = (0, Vec::new());
+        while let Ok(Some((chunk, reply))) = timeout(UNREAD_MAX, reads.recv()).await {
+            if chunk == next
+                && let Ok(Some(frame)) = timeout(ANSWER_WITHIN, frames.recv()).await
+            {
+                (next, last) = (next + 1, frame);
+            }
+            reply.send(match next.checked_sub(chunk) {
+                Some(0) => encode(&Chunk::NotYet),
+                Some(1) => last.clone(),
+                Some(_) | None => failed("a part of the dump was skipped"),
+            });
+        }
+    };
+    tokio::select! {
+        () = produce => {}
+        () = answer => {}
+    }
+}
+
+fn failed(why: &str) -> Vec<u8> {
+    encode(&Chunk::Failed(bounded_text(why)))
+}
+
+fn encode(frame: &impl Serialize) -> Vec<u8> {
+    codec::encode(frame, FRAME_BYTES_MAX).expect("names, texts and chunks are bounded")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::CallError;
+    use futures_util::FutureExt as _;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use tokio::process::Command;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_dump_arrives_whole_although_an_answer_is_lost() {
+        let dump = fetch(source("head -c 1500000 /dev/urandom", Some(1))).await;
+        assert_eq!(dump.unwrap().len(), 1_500_000);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_dump_whose_program_fails_does_not_end() {
+        let dump = fetch(source("echo half; echo 'error: conflict' >&2; exit 1", None)).await;
+        assert_eq!(dump.unwrap_err().to_string(), "error: conflict");
+    }
+
+    #[tokio::test]
+    async fn a_hostile_source_cannot_send_more_than_a_chunk_or_garbage() {
+        let bomb = encode(&Chunk::Data(compress_to_vec(&vec![0; CHUNK_BYTES + 1], 1)));
+        for frame in [bomb, encode(&Chunk::Data(vec![0xff; 9])), vec![1, 9], Vec::new()] {
+            let dump = fetch(Arc::new(move |_, _| std::future::ready(Ok(frame.clone())).boxed())).await;
+            assert_eq!(dump.unwrap_err().to_string(), "it sent a damaged dump");
+        }
+    }
+
+    /// Nodes of two releases exchange them.
+    #[test]
+    fn the_frames_stay_what_they_are() {
+        let read = |fetch| encode(&Read { backup: "m".parse().unwrap(), dump: 7, chunk: 2, fetch });
+        let chunks = [Chunk::Data(vec![9]), Chunk::NotYet, Chunk::End, Chunk::Failed("f".into())]
+            .map(|chunk| encode(&chunk));
+        assert_eq!(
+            [Fetch::Dump, Fetch::Base].map(read),
+            [&[1, 1, b'm', 7, 2][..], &[8, 1, b'm', 7, 2, 1, 1]]
+        );
+        assert_eq!(chunks, [&[1, 0, 1, 9][..], &[1, 1], &[1, 2], &[1, 3, 1, b'f']]);
+    }
+
+    /// Serves the output of a script, and loses the answer to the call with this number.
+    fn source(script: &str, lost: Option<usize>) -> Call {
+        let (reads, receiver) = mpsc::channel(1);
+        tokio::spawn(send(
+            Program::start(Command::new("sh").args(["-c", script])).map(Dump::Local),
+            receiver,
+        ));
+        let calls = AtomicUsize::new(0);
+        Arc::new(move |_, frame| {
+            let (read, (reply, answer)) =
+                (codec::decode::<Read>(&frame, FRAME_BYTES_MAX).unwrap(), Reply::channel());
+            reads.try_send((read.chunk, reply)).unwrap();
+            let is_lost = Some(calls.fetch_add(1, Ordering::Relaxed)) == lost;
+            answer.map(move |answer| answer.ok().filter(|_| !is_lost).ok_or(CallError::Lost)).boxed()
+        })
+    }
+
+    async fn fetch(call: Call) -> Result<Vec<u8>, Error> {
+        let (mut dump, mut all) =
+            (Dump::remote(call, NodeId(1), &"main".parse().unwrap(), Fetch::Dump), Vec::new());
+        while let Some(chunk) = dump.read().await? {
+            all.extend(chunk);
+        }
+        Ok(all)
+    }
+}

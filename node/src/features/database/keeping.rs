@@ -1,0 +1,229 @@
+//! The loop of one database on this server: look at it, let the keeper decide, publish, act.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use stead_proto::features::database::relay::Target;
+use stead_proto::features::database::spec::DatabaseSpec;
+use stead_proto::features::database::{
+    Action, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step,
+};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::rules::Rules;
+use stead_proto::state::State;
+use stead_proto::time::Span;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+
+use super::confirmed::ConfirmedFile;
+use super::engine::Installed;
+use super::error::Error;
+use super::inputs::Inputs;
+use super::password::Password;
+use super::peers::Peers;
+use crate::base::clock;
+use crate::features::Context;
+use crate::log_events;
+
+/// A crash is noticed after half of this, on average.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The same after an action, and while writers wait for the next step.
+const LOOK_SOON: Duration = Duration::from_millis(2);
+/// How often a missing installation is looked for.
+const FIND_EVERY: Duration = Duration::from_secs(2);
+/// How often the log that backups no longer need is let go.
+const KEEP_LOG_EVERY: Duration = Duration::from_secs(60);
+
+/// What the keepers of this server share.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) password: Arc<Password>,
+    pub(super) peers: watch::Receiver<Peers>,
+    /// The servers that the relay reaches.
+    pub(super) connected: watch::Receiver<BTreeSet<NodeId>>,
+    pub(super) is_shutting_down: watch::Receiver<bool>,
+    pub(super) updates: mpsc::Sender<Update>,
+}
+
+pub(super) struct Update {
+    pub(super) name: Name,
+    pub(super) seen: DatabaseSeen,
+    /// With the epoch for which it was decided.
+    pub(super) target: Option<(u64, Target)>,
+    /// Dropped once the relay has been told.
+    pub(super) applied: oneshot::Sender<()>,
+}
+
+struct Keeping {
+    context: Context,
+    shared: Shared,
+    name: Name,
+    confirmed: ConfirmedFile,
+    /// For the log.
+    last: (Stage, Option<Problem>),
+    /// The last setting for the log that backups fetch, and when it was applied.
+    log_kept: Option<(Option<u64>, Instant)>,
+}
+
+/// Ends when the database, or this server's copy, leaves the site.
+pub(super) async fn run(context: Context, shared: Shared, name: Name) {
+    let confirmed = ConfirmedFile::load(context.data_dir.join(format!("database-{name}.confirmed")));
+    let mut keeping = Keeping { context, shared, name, confirmed, last: Default::default(), log_kept: None };
+    while let Some((state, spec)) = keeping.spec() {
+        let (me, password) = (&keeping.context.me, &keeping.shared.password);
+        match Installed::find(&spec, state.cluster, *me, password.clone()).await {
+            Ok(installed) => keeping.keep(installed, &spec).await,
+            Err(error) => {
+                let seen =
+                    DatabaseSeen::not_found(*me, state.databases.get(&keeping.name), &error.to_string());
+                keeping.publish(seen, None).await;
+                sleep(FIND_EVERY).await;
+            }
+        }
+    }
+}
+
+impl Keeping {
+    fn spec(&mut self) -> Option<(Arc<State>, DatabaseSpec)> {
+        let state = self.context.states.borrow_and_update().clone();
+        let spec = state.site.databases.get(&self.name)?.clone();
+        state.database_servers(&self.name).contains(&self.context.me).then_some((state, spec))
+    }
+
+    /// Runs until the settings change.
+    async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
+        let mut keeper = Keeper::new(crate::base::sys::random(), self.confirmed.last, Rules::SOUND);
+        let mut is_primary = false;
+        loop {
+            let local = installed.observe().await;
+            let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
+            if *self.shared.is_shutting_down.borrow() {
+                keeper.begin_shutdown();
+            }
+            let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, &state, spec, &local);
+            let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
+            let target = record
+                .zip(installed.address())
+                .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
+            is_primary = record.is_some();
+            block_in_place(|| self.confirmed.store(keeper.confirmed()));
+            self.publish(seen.clone(), target).await;
+            let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
+            if !matches!(seen.stage, Stage::Primary | Stage::Following) {
+                // A rewind or a new copy drops it.
+                self.log_kept = None;
+            } else if pause == LOOK_EVERY {
+                self.keep_log(&mut installed, state.log_kept_ms(&self.name)).await;
+            }
+            if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
+                let result = self.act(&mut installed, &action, record, seen).await;
+                keeper.finished(clock::now(), &action, result.map_err(|error| error.to_string()));
+            }
+            tokio::select! {
+                () = sleep(pause) => {}
+                Ok(()) = self.context.states.changed() => {}
+                Ok(()) = self.shared.peers.changed() => {}
+                Ok(()) = self.shared.connected.changed() => {}
+            }
+        }
+        if self.spec().is_none() {
+            self.keep_log(&mut installed, None).await;
+        }
+        let is_removed = !self.context.states.borrow().site.databases.contains_key(&self.name);
+        if is_primary
+            && is_removed
+            && let Err(error) = installed.release().await
+        {
+            tracing::warn!(
+                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
+                "cannot undo stead's settings, so commits may hang: see \"Remove a database\" in docs/databases.md"
+            );
+        }
+    }
+
+    async fn keep_log(&mut self, installed: &mut Installed, ms: Option<u64>) {
+        if self.log_kept.is_some_and(|(before, at)| before == ms && at.elapsed() < KEEP_LOG_EVERY) {
+            return;
+        }
+        self.log_kept = Some((ms, Instant::now()));
+        if let Err(error) = installed.keep_log(ms).await {
+            tracing::warn!(
+                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
+                "cannot adjust the replication slot stead_log, which keeps the log for backups"
+            );
+        }
+    }
+
+    fn decide(&mut self, keeper: &mut Keeper, state: &State, spec: &DatabaseSpec, local: &Local) -> Step {
+        let (name, connected) = (&self.name, self.shared.connected.borrow_and_update().clone());
+        let all = self.shared.peers.borrow_and_update();
+        let seen = |node: NodeId| Some((node, all.get(&node)?.seen.as_ref()?.copies.get(name)?.clone()));
+        keeper.step(&Facts {
+            me: self.context.me,
+            now: clock::now(),
+            engine: spec.engine(),
+            alone: spec.alone,
+            patience: Span::from_ms(spec.patience_ms.into()),
+            record: state.databases.get(name),
+            servers: &state.database_servers(name),
+            in_service: &state.database_candidates(name),
+            first: state.database_origin(name),
+            voters: state.config.voters.len(),
+            holder: state.database_holder(name),
+            peers: &connected.into_iter().filter_map(seen).collect(),
+            local,
+        })
+    }
+
+    async fn act(
+        &mut self,
+        installed: &mut Installed,
+        action: &Action,
+        record: &Record,
+        mut seen: DatabaseSeen,
+    ) -> Result<(), Error> {
+        let verifiers = self
+            .shared
+            .peers
+            .borrow()
+            .iter()
+            .filter_map(|(node, peer)| Some((*node, peer.seen.as_ref()?.verifier)))
+            .collect();
+        let (begun, (progress, mut percents)) = (clock::now(), watch::channel(0));
+        let inputs = Inputs { record: record.clone(), verifiers, progress };
+        let mut running = Box::pin(installed.carry_out(action, &inputs));
+        let result = loop {
+            tokio::select! {
+                result = &mut running => break result,
+                Ok(()) = percents.changed() => {
+                    seen.stage = Stage::Copying { percent: *percents.borrow_and_update() };
+                    self.publish(seen.clone(), None).await;
+                }
+            }
+        };
+        if result.is_ok() {
+            let (database, took_us) = (&self.name, clock::us_since(begun));
+            tracing::info!(event = %log_events::DATABASE_CHANGED, %database, took_us, "done: {}", action.as_str());
+        }
+        result
+    }
+
+    /// Returns once the relay has the target.
+    async fn publish(&mut self, seen: DatabaseSeen, target: Option<(u64, Target)>) {
+        let (database, (stage, problem)) =
+            (&self.name, std::mem::replace(&mut self.last, (seen.stage, seen.problem.clone())));
+        if stage.as_str() != seen.stage.as_str() {
+            tracing::info!(event = %log_events::DATABASE_STAGE, %database, "the database here is now: {}", seen.stage.as_str());
+        }
+        if let Some(news) = seen.problem.as_ref().filter(|_| seen.problem != problem) {
+            let node = self.context.states.borrow().name_of(self.context.me);
+            tracing::warn!(event = %log_events::DATABASE_PROBLEM, %database, "{}", news.advice(database, &node));
+        }
+        let (applied, is_applied) = oneshot::channel();
+        if self.shared.updates.send(Update { name: self.name.clone(), seen, target, applied }).await.is_ok() {
+            let _ = is_applied.await;
+        }
+    }
+}

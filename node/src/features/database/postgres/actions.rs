@@ -1,0 +1,227 @@
+//! Carries out a keeper's actions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use stead_proto::features::database::{Action, Awaited, Marker};
+use tokio::process::Command;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Postgres, scripts, sql};
+use crate::features::database::disk::until;
+use crate::features::database::error::Error;
+use crate::features::database::inputs::Inputs;
+use crate::features::database::program::{self, COPY_SILENCE_MAX, PROVE_WITHIN, QUICK, SLOW};
+
+const POLL: Duration = Duration::from_millis(2);
+
+impl Postgres {
+    pub(in crate::features::database) async fn carry_out(
+        &mut self,
+        action: &Action,
+        inputs: &Inputs,
+    ) -> Result<(), Error> {
+        match action {
+            Action::Start => self.start().await,
+            Action::Stop => {
+                self.drain().await;
+                self.stop().await
+            }
+            Action::Kill => self.kill().await,
+            Action::Configure => self.configure().await,
+            Action::Mark(marker) => self.mark(*marker).await,
+            Action::Promote(marker) => self.promote(*marker).await,
+            Action::Checkpoint => self.query("checkpoint", SLOW).await.map(drop),
+            Action::SetSlots { add, keep } => {
+                let added = inputs.verifiers_of(add);
+                self.query(&(sql::add_copies(&added) + &sql::drop_copies_except(keep)), QUICK).await.map(drop)
+            }
+            Action::Await(awaited) => {
+                let proof = self.prove_waiting(awaited).await;
+                self.set_awaited(awaited).await.and(proof)
+            }
+            Action::Relax(awaited) => self.set_awaited(awaited).await,
+            Action::Rewind => self.refill(scripts::REWIND, "", inputs).await,
+            Action::Copy { keeps_old } => {
+                self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, inputs).await
+            }
+        }
+    }
+
+    pub(in crate::features::database) async fn keep_log(&mut self, ms: Option<u64>) -> Result<(), Error> {
+        self.query(&sql::keep_log(ms), self.patience).await.map(drop)
+    }
+
+    pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {
+        self.query(sql::RELEASE, QUICK).await?;
+        self.set_awaited(&Awaited::NOBODY).await?;
+        self.run(scripts::RELEASE, "").await?;
+        // The slots are in use until the relay has ended.
+        let drop_all = sql::drop_copies_except(&BTreeSet::new());
+        let end = Instant::now() + QUICK;
+        while let Err(error) = self.query(&drop_all, QUICK).await {
+            if Instant::now() >= end {
+                return Err(error);
+            }
+            sleep(POLL * 100).await;
+        }
+        Ok(())
+    }
+
+    async fn start(&mut self) -> Result<(), Error> {
+        // Sessions of a postmaster that was killed may still run.
+        self.kill().await?;
+        self.run(scripts::START_READ_ONLY, "").await?;
+        if let Some(container) = &self.directory.container {
+            container.control(&["start"]).await?;
+            let ended = || Error::Refused(format!("it does not run. See `docker logs {}`", container.name));
+            return until(QUICK, || self.directory.postmaster().is_some())
+                .await
+                .then_some(())
+                .ok_or_else(ended);
+        }
+        let started = match &self.unit {
+            None => self.run(scripts::START, "").await,
+            Some(unit) => program::systemctl("restart", unit).await,
+        };
+        // Debian's unit succeeds even if PostgreSQL does not start.
+        if self.directory.postmaster().is_some() {
+            return Ok(());
+        }
+        match self.last_fatal_line() {
+            Some(line) => Err(Error::Refused(format!(
+                "{}. See its log in /var/log/postgresql",
+                line.trim_end_matches('.')
+            ))),
+            None => started
+                .and(Err(Error::Refused("it ended at once. See its log in /var/log/postgresql".into()))),
+        }
+    }
+
+    async fn stop(&mut self) -> Result<(), Error> {
+        if let Some(container) = &self.directory.container {
+            // If Docker hangs, the signals below still work.
+            let _ = container.control(&["stop", "-t", "8"]).await;
+        }
+        if let Some(postmaster) = self.directory.postmaster() {
+            self.directory.processes().stop(postmaster.pid, Signal::INT).await;
+        }
+        self.kill().await
+    }
+
+    async fn kill(&mut self) -> Result<(), Error> {
+        self.session = None;
+        self.directory.processes().kill(&[Signal::QUIT, Signal::KILL]).await?;
+        match &self.directory.container {
+            // Otherwise Docker may restart it.
+            Some(container) => container.control(&["stop", "-t", "1"]).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn configure(&mut self) -> Result<(), Error> {
+        self.store_password().await?;
+        self.query(&sql::configure(&self.conninfo, &self.role), QUICK).await?;
+        self.reload("primary_conninfo", &self.conninfo.clone()).await
+    }
+
+    async fn mark(&self, marker: Marker) -> Result<(), Error> {
+        self.run(scripts::MARK, &self.directory.marker_text(marker)).await
+    }
+
+    /// The setting may be the one that was copied from the old primary.
+    async fn promote(&mut self, marker: Marker) -> Result<(), Error> {
+        self.mark(marker).await?;
+        self.set_names("").await?;
+        self.query(&format!("{}; select pg_promote(false)", sql::END_SESSIONS), QUICK).await?;
+        self.until_true("select not pg_is_in_recovery()", SLOW).await
+    }
+
+    /// PostgreSQL switches the waiting on some time after a reload, and only a commit that hangs shows when.
+    async fn prove_waiting(&mut self, awaited: &Awaited) -> Result<(), Error> {
+        let postmaster = self.directory.postmaster().ok_or(Error::Stopped)?;
+        let first = "set synchronous_commit = on; select pg_backend_pid()";
+        let (mut probe, pid) = timeout(QUICK, self.connect(&postmaster, first)).await??;
+        let is_proven = sql::is_proven(serde_json::from_str(&pid)?);
+        self.set_names(&sql::names_for_proof(awaited)).await?;
+        let end = Instant::now() + PROVE_WITHIN;
+        probe.send(sql::COMMIT).await;
+        let proof = loop {
+            if let Ok(answer) = timeout(POLL, probe.answer()).await {
+                answer?;
+                probe.send(sql::COMMIT).await;
+            } else if self.query(&is_proven, QUICK).await? == "t" {
+                break Ok(());
+            }
+            if Instant::now() >= end {
+                break Err(Error::Timeout);
+            }
+        };
+        self.query(&format!("select pg_terminate_backend({pid})"), QUICK).await.and(proof)
+    }
+
+    /// The commit makes the remaining copies answer, which releases the writers that waited for another.
+    async fn set_awaited(&mut self, awaited: &Awaited) -> Result<(), Error> {
+        self.set_names(&sql::names(awaited)).await?;
+        self.query(sql::COMMIT, QUICK).await.map(drop)
+    }
+
+    async fn set_names(&mut self, names: &str) -> Result<(), Error> {
+        self.query(&format!("alter system set synchronous_standby_names = '{names}'"), QUICK).await?;
+        self.reload("synchronous_standby_names", names).await
+    }
+
+    /// Returns once the setting has this value.
+    async fn reload(&mut self, setting: &str, value: &str) -> Result<(), Error> {
+        self.query("select pg_reload_conf()", QUICK).await?;
+        let loaded =
+            self.until_true(&format!("select current_setting('{setting}') = '{value}'"), PROVE_WITHIN).await;
+        loaded.map_err(|_| {
+            Error::Refused(format!(
+                "{setting} did not change. See PostgreSQL's log for errors in its settings"
+            ))
+        })
+    }
+
+    /// Runs a script that fills the data directory from the primary.
+    async fn refill(&mut self, script: &str, keep: &str, inputs: &Inputs) -> Result<(), Error> {
+        // Commits must not wait for a session that only copies files.
+        let conninfo = format!("{} application_name=stead_copying", self.conninfo);
+        self.store_password().await?;
+        self.run(scripts::LOG_IN, &conninfo).await?;
+        self.stop().await?;
+        let mut command = self.script(script, &conninfo);
+        command.env("ROLE", &self.role).env("KEEP", keep);
+        let settings =
+            format!("\nprimary_slot_name = '{}'\nprimary_conninfo = '{}'\n", self.role, self.conninfo);
+        program::run(command, &settings, COPY_SILENCE_MAX, |percent| inputs.report(percent)).await
+    }
+
+    async fn store_password(&self) -> Result<(), Error> {
+        program::run(self.script(scripts::STORE_PASSWORD, ""), &self.password_file(), QUICK, drop).await
+    }
+
+    async fn run(&self, script: &str, text: &str) -> Result<(), Error> {
+        program::run(self.script(script, text), "", QUICK, drop).await
+    }
+
+    fn script(&self, script: &str, text: &str) -> Command {
+        let mut command = self.command("/bin/sh");
+        command.args(["-ec", scripts::LOCKED, script]);
+        let [data, side] = self.directory.inner_paths();
+        command.env("DATA", data).env("SIDE", side).env("TEXT", text);
+        command
+    }
+
+    async fn until_true(&mut self, sql: &str, within: Duration) -> Result<(), Error> {
+        let end = Instant::now() + within;
+        while self.query(sql, QUICK).await? != "t" {
+            if Instant::now() >= end {
+                return Err(Error::Timeout);
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+}

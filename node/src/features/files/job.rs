@@ -1,0 +1,78 @@
+//! What the thread of a directory or of a SQLite database needs: its settings, its peers and its reports.
+
+use std::time::{Duration, Instant};
+
+use stead_proto::codec;
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::spec::FilesSpec;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::{Event, Observation};
+use stead_proto::roster::bounded_text;
+use tokio::runtime::Runtime;
+
+use super::messages::{Answer, Question};
+use crate::features::Context;
+use crate::log_events;
+use crate::transport::bulk::{Call, FRAME_BYTES_MAX};
+
+/// How long a peer may be silent, or this server behind, beyond its usual time.
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+const TICK: Duration = Duration::from_millis(100);
+
+pub(super) struct Job {
+    pub(super) context: Context,
+    pub(super) name: Name,
+    pub(super) spec: FilesSpec,
+    pub(super) call: Call,
+}
+
+impl Job {
+    pub(super) fn is_wanted(&self) -> bool {
+        let state = self.context.states.borrow();
+        state.site.files.get(&self.name) == Some(&self.spec)
+            && state.files_servers(&self.name).contains(&self.context.me)
+            && !self.context.events.is_closed()
+    }
+
+    pub(super) fn ask(&self, runtime: &Runtime, peer: NodeId, question: Question) -> Option<Answer> {
+        let frame =
+            codec::encode(&(&self.name, question), FRAME_BYTES_MAX).ok().filter(|_| self.is_wanted())?;
+        codec::decode(&runtime.block_on((self.call)(peer, frame)).ok()?, FRAME_BYTES_MAX).ok()
+    }
+
+    /// A change waits for one look there, and for one question from here.
+    pub(super) fn half(&self) -> Duration {
+        Duration::from_millis(self.spec.every_ms.into()) / 2
+    }
+
+    /// `problem` is that of the last report.
+    pub(super) fn report(&self, mut seen: FilesSeen, problem: &mut Option<String>) {
+        seen.problem = seen.problem.as_deref().map(bounded_text);
+        if let Some(news) = seen.problem.as_ref().filter(|_| seen.problem != *problem) {
+            tracing::warn!(event = %log_events::FILES_PROBLEM, files = %self.name, "this server {news}");
+        }
+        problem.clone_from(&seen.problem);
+        // An error means that the core has ended.
+        let _ = self.context.events.blocking_send(Event::Observed(Observation::Files {
+            name: self.name.clone(),
+            seen: seen.into(),
+        }));
+    }
+
+    pub(super) fn pause(&self, length: Duration) {
+        let end = Instant::now() + length;
+        while self.is_wanted() && Instant::now() < end {
+            std::thread::sleep(TICK);
+        }
+    }
+}
+
+/// The problem of a server whose peer is silent. It was so far `behind` at the last contact.
+pub(super) fn silence_text(name: &Name, peer: &str, behind: Option<Duration>) -> String {
+    match behind.map(|behind| behind.as_secs() + 1) {
+        Some(seconds) => format!(
+            "gets no changes of {name} from {peer}. Until {peer} is back, it lacks those from {seconds} s before the last contact on"
+        ),
+        None => format!("gets no changes of {name} from {peer}, and may lack some that only {peer} has"),
+    }
+}

@@ -1,0 +1,95 @@
+//! What servers ask each other about a directory or a SQLite database. A frame is its name and a [`Question`].
+
+use serde::{Deserialize, Serialize};
+use stead_proto::features::files::sqlite::Version;
+use stead_proto::features::files::{Entry, FilePath};
+
+pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
+
+/// How far a server has read a peer's changes.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Cursor {
+    pub(super) run: u64,
+    pub(super) sequence: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Question {
+    Changes(Cursor),
+    Read {
+        path: FilePath,
+        offset: u64,
+    },
+    /// This and the following are for SQLite.
+    Version,
+    Snapshot,
+    /// Of the last snapshot that the peer has asked for.
+    Blocks {
+        first: u64,
+        count: u8,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Answer {
+    Changes {
+        entries: Vec<(FilePath, Entry)>,
+        next: Cursor,
+        /// If there are no more: the age of the scan that has found them.
+        complete_ms_ago: Option<u32>,
+    },
+    /// Empty at the end, and if the file is gone.
+    Data(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// It has not scanned the directory, or does not share it with this peer.
+    Unready,
+    Version {
+        version: Option<Version>,
+        /// Since the last look at the database.
+        age_ms: u32,
+    },
+    Snapshot {
+        version: Version,
+        bytes: u64,
+        hashes: Vec<[u8; 32]>,
+    },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_proto::codec::encode;
+
+    /// Nodes of two releases exchange them.
+    #[test]
+    fn the_frames_stay_what_they_are() {
+        let (next, path) = (Cursor { run: 7, sequence: 8 }, FilePath::try_from(vec![b'f']).unwrap());
+        let entries = vec![(path.clone(), Entry { version: Vec::new(), content: None })];
+        let questions = [Question::Changes(next), Question::Read { path, offset: 9 }];
+        let answers = [
+            Answer::Changes { entries, next, complete_ms_ago: Some(5) },
+            Answer::Data(vec![6]),
+            Answer::Unready,
+        ];
+        assert_eq!(
+            questions.map(|question| encode(&question, 99).unwrap()),
+            [&[1, 0, 7, 8][..], &[1, 1, 1, b'f', 9]]
+        );
+        assert_eq!(
+            answers.map(|answer| encode(&answer, 99).unwrap()),
+            [&[1, 0, 1, 1, b'f', 0, 0, 7, 8, 1, 5][..], &[1, 1, 1, 6], &[1, 2]]
+        );
+        let questions = [Question::Version, Question::Snapshot, Question::Blocks { first: 3, count: 4 }];
+        let answers = [
+            Answer::Version { version: None, age_ms: 5 },
+            Answer::Snapshot { version: Version::default(), bytes: 6, hashes: Vec::new() },
+        ];
+        assert_eq!(
+            questions.map(|question| encode(&question, 99).unwrap()),
+            [&[1, 2][..], &[1, 3], &[1, 4, 3, 4]]
+        );
+        assert_eq!(
+            answers.map(|answer| encode(&answer, 99).unwrap()),
+            [&[1, 3, 0, 5][..], &[1, 4, 0, 0, 0, 0, 6, 0]]
+        );
+    }
+}

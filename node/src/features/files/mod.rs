@@ -1,0 +1,141 @@
+//! The site's directories and SQLite databases: one thread for each that this server has, and answers for the other servers.
+//!
+//! Each server scans its own directory, and fetches what the others have found. `stead_proto::features::files` decides which
+//! version of a file stays.
+//!
+//! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
+
+mod brake;
+mod directory;
+mod follower;
+mod index;
+mod job;
+mod messages;
+mod replica;
+mod sqlite;
+#[cfg(test)]
+mod tests;
+mod trash;
+mod tree;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use stead_proto::codec;
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::id::Name;
+use stead_proto::limits::{DIRECTORIES_MAX, FILES_SERVERS_MAX};
+use tokio::process::Command;
+use tokio::sync::mpsc;
+
+use super::Context;
+use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
+use messages::{Answer, Question};
+use replica::Replica;
+
+/// How often a thread that has ended is noticed.
+const TICK: Duration = Duration::from_secs(1);
+const NICENESS: i32 = 10;
+/// An honest peer asks one question about each directory at a time.
+const ANSWERS_MAX: usize = DIRECTORIES_MAX * FILES_SERVERS_MAX;
+/// A file that changes while it is read makes `tar` exit with 1.
+const ARCHIVE: &str = r#"tar --create --sort=name --exclude='.stead-*' --directory "$0" . || [ $? = 1 ]"#;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} {source}", path.display())]
+pub(crate) struct DumpError {
+    path: PathBuf,
+    source: tree::Unusable,
+}
+
+/// What a thread shares with the answers to its peers.
+#[derive(Clone)]
+enum Shared {
+    Directory(Arc<Replica>),
+    Sqlite(Arc<sqlite::Offer>),
+}
+
+type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
+
+pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Receiver<Asked>) {
+    let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
+    loop {
+        let state = context.states.borrow_and_update().clone();
+        running.retain(|_, (_, thread)| !thread.is_finished());
+        for (name, spec) in &state.site.files {
+            if !running.contains_key(name) && state.files_servers(name).contains(&context.me) {
+                match tokio::task::block_in_place(|| start(&context, &call, name, spec)) {
+                    Ok(started) => drop(running.insert(name.clone(), started)),
+                    Err(error) => tracing::warn!(files = %name, %error, "cannot start a thread"),
+                }
+            }
+        }
+        tokio::select! {
+            changed = context.states.changed() => if changed.is_err() { return },
+            Some((peer, frame, reply)) = asked.recv() => {
+                while answers.try_join_next().is_some() {}
+                let Ok((name, question)) = codec::decode::<(Name, Question)>(&frame, FRAME_BYTES_MAX) else { continue };
+                let is_allowed = state.files_servers(&name).contains(&peer) && answers.len() < ANSWERS_MAX;
+                let Some((shared, _)) = running.get(&name).filter(|_| is_allowed) else {
+                    reply.send(encode(&Answer::Unready));
+                    continue;
+                };
+                let shared = shared.clone();
+                answers.spawn_blocking(move || reply.send(encode(&match shared {
+                    Shared::Directory(replica) => replica.answer(&question),
+                    Shared::Sqlite(offer) => offer.answer(peer, &question),
+                })));
+            }
+            () = tokio::time::sleep(TICK), if !state.site.files.is_empty() || !running.is_empty() => {}
+        }
+    }
+}
+
+/// A command that prints the local directory or database as a tar archive, with the rights of its owner.
+pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
+    let (path, script): (PathBuf, _) = match spec.kind {
+        FilesKind::Directory => (Path::new(&spec.path).into(), ARCHIVE),
+        FilesKind::Sqlite { .. } => (Path::new(&spec.path).with_file_name(""), sqlite::ARCHIVE),
+    };
+    let (user, group) =
+        tree::Tree::open(&path).map_err(|source| DumpError { path: path.clone(), source })?.owner;
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", script, &spec.path]).uid(user).gid(group).current_dir("/");
+    command.env_clear().env("PATH", "/usr/bin:/bin");
+    Ok(command)
+}
+
+fn start(
+    context: &Context,
+    call: &Call,
+    name: &Name,
+    spec: &FilesSpec,
+) -> std::io::Result<(Shared, thread::JoinHandle<()>)> {
+    let home = context.data_dir.join("files").join(name.as_str());
+    let shared = match spec.kind {
+        FilesKind::Directory => {
+            Shared::Directory(Replica::open(context.me, Path::new(&spec.path), home.clone()).into())
+        }
+        FilesKind::Sqlite { .. } => Shared::Sqlite(Arc::default()),
+    };
+    let job =
+        job::Job { context: context.clone(), name: name.clone(), spec: spec.clone(), call: call.clone() };
+    let for_peers = shared.clone();
+    let run = move || {
+        // On Linux, this concerns only the thread. Any process may lower its priority.
+        let _ = rustix::process::nice(NICENESS);
+        match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
+            (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica, &home),
+            (Ok(runtime), Shared::Sqlite(offer)) => sqlite::run(&job, &runtime, &offer, &home),
+            (Err(error), _) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
+        }
+    };
+    Ok((for_peers, thread::Builder::new().name("stead-files".into()).spawn(run)?))
+}
+
+fn encode(answer: &Answer) -> Vec<u8> {
+    codec::encode(answer, FRAME_BYTES_MAX).expect("pages and chunks are bounded")
+}

@@ -1,0 +1,229 @@
+//! The application's database and the files beside it, by SQLite's own `sqlite3` with the rights of the directory's owner.
+//!
+//! **Invariant.** The database is read and replaced only in transactions of SQLite's backup interface, so the
+//! application may keep it open. No session stays open: the last one to close folds the `-wal` file back, and only then may
+//! an operator copy or replace the file.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use stead_proto::features::files::brake::Contents;
+use stead_proto::features::files::{FilePath, RESERVED};
+use tokio::process::Command;
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+use super::snapshot::{Snapshot, checked};
+use crate::base::clock;
+use crate::base::disk::{Stamp, ensure_room};
+use crate::features::database::Session;
+use crate::features::files::tree::{Tree, Unusable};
+
+/// For copying the largest database on a slow disk.
+const ANSWER_WITHIN: Duration = Duration::from_secs(300);
+/// The part of the `-shm` file that changes with each commit (SQLite, "WAL-mode File Format").
+const WAL_INDEX_HEADER_BYTES: u64 = 48;
+/// Tables whose names need no escaping. A name is text from the application, or from another server.
+const TABLES: &str =
+    "select name from sqlite_master where type = 'table' and rootpage > 0 and name not glob 'sqlite_*'
+  and name not glob '*[^A-Za-z0-9_ .-]*' limit 10000";
+
+pub(super) struct Database {
+    pub(super) tree: Tree,
+    directory: String,
+    pub(super) name: String,
+    /// As it was before the last copy. `None` if it must be copied again.
+    copied: Option<Written>,
+}
+
+/// What changes when somebody writes to a database.
+#[derive(PartialEq, Eq)]
+struct Written {
+    file: Stamp,
+    /// The log of a database that nobody has open comes and goes with each reader, and is empty.
+    log: Option<Stamp>,
+    /// A commit is in the log some time before it is visible.
+    log_index: Vec<u8>,
+}
+
+/// The files that stead keeps beside a database.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Beside {
+    /// What the peers get.
+    Snapshot,
+    /// A newer one, of changes that are not published.
+    Changed,
+    Fetched,
+}
+
+/// How much of a snapshot is examined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Depth {
+    Rows,
+    /// Also every page and index, which takes many times as long.
+    Integrity,
+}
+
+/// A session that closes cleanly when it is dropped.
+pub(super) struct Connection<'a> {
+    runtime: &'a Runtime,
+    session: Option<Session>,
+}
+
+impl Database {
+    /// The error completes a sentence that begins with the path of the directory.
+    pub(super) fn open(path: &str) -> Result<Self, Unusable> {
+        let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+        Ok(Self {
+            tree: Tree::open(Path::new(directory))?,
+            directory: directory.into(),
+            name: name.into(),
+            copied: None,
+        })
+    }
+
+    pub(super) fn beside(&self, which: Beside) -> String {
+        let ending = match which {
+            Beside::Snapshot => "snapshot",
+            Beside::Changed => "changed",
+            Beside::Fetched => "fetched",
+        };
+        format!("{RESERVED}{}.{ending}", self.name)
+    }
+
+    /// `None` if it is missing or empty.
+    pub(super) fn file(&self) -> io::Result<Option<File>> {
+        let path = FilePath::try_from(self.name.clone().into_bytes()).map_err(io::Error::other)?;
+        Ok(self.tree.read(&path)?.filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)))
+    }
+
+    /// Its inode, and its time of birth in Unix nanoseconds if the file system has that.
+    pub(super) fn identity(&self) -> Option<(u64, u64)> {
+        let found = self.file().ok()??.metadata().ok()?;
+        let born = found
+            .created()
+            .ok()
+            .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok());
+        Some((found.ino(), born.unwrap_or_default()))
+    }
+
+    /// Copies the database to [`Beside::Changed`], unless nobody has written since the last copy.
+    pub(super) fn copy_if_written(&mut self, runtime: &Runtime, file: &File) -> io::Result<Option<Snapshot>> {
+        let (written, target) = (self.written(file)?, self.beside(Beside::Changed));
+        if self.copied.as_ref() == Some(&written) {
+            return Ok(None);
+        }
+        let now = clock::unix_ms();
+        let is_settled = written.file.is_settled(now) && written.log.is_none_or(|log| log.is_settled(now));
+        self.copied = None;
+        ensure_room(file, checked(file.metadata()?.len())?)?;
+        let copy = self.tree.create(&target)?;
+        // Without a transaction, each commit of the application would make the copy begin again. The pragma begins it
+        // without reading the schema, which a newer SQLite may have written.
+        self.connect(runtime)?
+            .query(&format!("begin; pragma schema_version;\n.backup --async {target}\ncommit"))?;
+        let copy = Snapshot::of(copy)?;
+        self.copied = Some(written).filter(|_| is_settled);
+        Ok(Some(copy))
+    }
+
+    /// Has the next look copy the database.
+    pub(super) fn forget(&mut self) {
+        self.copied = None;
+    }
+
+    /// What this `sqlite3` cannot read, such as an index with a collation of the application, is left out.
+    pub(super) fn examine(&self, runtime: &Runtime, which: Beside, depth: Depth) -> io::Result<Contents> {
+        let mut contents = Contents::default();
+        let mut ask = |sql: &str| {
+            let file = format!("file:{}?immutable=1", self.beside(which));
+            match self.start(runtime, &file)?.query(sql) {
+                Err(error) if error.kind() == io::ErrorKind::Other => {
+                    contents.is_damaged |= error.to_string().contains("disk image is malformed");
+                    Ok(None)
+                }
+                answer => answer.map(Some),
+            }
+        };
+        let tables = ask(TABLES)?.unwrap_or_default();
+        let count = |table| format!("select count(*) from \"{table}\" not indexed;\n");
+        let counts = ask(&(tables.lines().map(count).collect::<String>() + "select 0"))?.unwrap_or_default();
+        let check = |pragma| format!("pragma ignore_check_constraints = on; pragma {pragma}(20)");
+        let mut findings = None;
+        for pragma in ["integrity_check", "quick_check"].into_iter().filter(|_| depth == Depth::Integrity) {
+            findings = findings.map_or_else(|| ask(&check(pragma)), |found| Ok(Some(found)))?;
+        }
+        // Values that break a column's rules are the application's own business.
+        contents.is_damaged |=
+            findings.unwrap_or_default().lines().any(|line| line != "ok" && !line.contains(" value in "));
+        contents.rows = tables
+            .lines()
+            .map(String::from)
+            .zip(counts.lines().filter_map(|rows| rows.parse().ok()))
+            .collect();
+        Ok(contents)
+    }
+
+    /// Keeps the application from writing until the result is dropped.
+    pub(super) fn lock<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {
+        let mut connection = self.connect(runtime)?;
+        connection.query("begin immediate").map(|_| connection)
+    }
+
+    /// Replaces the content with that of a file beside it.
+    pub(super) fn replace(&mut self, runtime: &Runtime, with: Beside) -> io::Result<()> {
+        self.copied = None;
+        self.connect(runtime)?.query(&format!(".restore {}\nselect 1", self.beside(with))).map(drop)
+    }
+
+    fn written(&self, file: &File) -> io::Result<Written> {
+        let log = self.tree.read_own(&format!("{}-wal", self.name)).map(|log| log.metadata()).transpose()?;
+        let (log, mut log_index) = (log.filter(|log| log.len() > 0), Vec::new());
+        if let Some(index) = log.as_ref().and_then(|_| self.tree.read_own(&format!("{}-shm", self.name))) {
+            index.take(WAL_INDEX_HEADER_BYTES).read_to_end(&mut log_index)?;
+        }
+        Ok(Written { file: Stamp::of(&file.metadata()?), log: log.as_ref().map(Stamp::of), log_index })
+    }
+
+    fn connect<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {
+        self.start(runtime, &format!("./{}", self.name))
+    }
+
+    fn start<'a>(&self, runtime: &'a Runtime, file: &str) -> io::Result<Connection<'a>> {
+        let (mut command, (user, group), _entered) =
+            (Command::new("sqlite3"), self.tree.owner, runtime.enter());
+        command.arg(file).uid(user).gid(group).current_dir(&self.directory);
+        command.env_clear().env("PATH", "/usr/bin:/bin");
+        let session = Session::open_sqlite(command).map_err(|_| {
+            let is_installed = ["/usr/bin/sqlite3", "/bin/sqlite3"].iter().any(|path| Path::new(path).exists());
+            let why = match is_installed {
+                true => format!("the owner of {} cannot enter a directory above it, which SQLite needs. Move it elsewhere", self.directory),
+                false => "cannot run sqlite3. Install it: apt-get install sqlite3".into(),
+            };
+            io::Error::new(io::ErrorKind::NotFound, why)
+        })?;
+        Ok(Connection { runtime, session: Some(session) })
+    }
+}
+
+impl Connection<'_> {
+    /// An error of SQLite itself is of the kind [`io::ErrorKind::Other`].
+    fn query(&mut self, sql: &str) -> io::Result<String> {
+        let mut session = self.session.take().ok_or(io::ErrorKind::NotConnected)?;
+        let answer = self.runtime.block_on(async { timeout(ANSWER_WITHIN, session.query(sql)).await })?;
+        self.session = Some(session);
+        answer.map_err(io::Error::other)
+    }
+}
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        if let Some(session) = self.session.take() {
+            // After that time it is killed.
+            let _ = self.runtime.block_on(async { timeout(ANSWER_WITHIN, session.close()).await });
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Earlier states of a SQLite database, where only root can change them. Each is named by the time at which it began.
+
+use std::fs::{self, File};
+use std::io::{self, Seek as _};
+use std::path::PathBuf;
+
+use stead_proto::features::files::history::{KEEP_EVERY_MS, surplus};
+
+use super::snapshot::Snapshot;
+use crate::base::clock;
+use crate::base::disk::{ensure_room, free_bytes};
+use crate::base::replace;
+
+/// It takes at most one part in so many of the room that it shares with everything else.
+const SHARE: usize = 4;
+const NAME: &str = "%Y-%m-%dT%H%M%S%.3fZ.sqlite3";
+
+pub(super) struct History(pub(super) PathBuf);
+
+impl History {
+    /// The oldest first.
+    pub(super) fn times(&self) -> Vec<u64> {
+        let time = |entry: fs::DirEntry| {
+            let time = jiff::civil::DateTime::strptime(NAME, entry.file_name().to_str()?).ok()?;
+            u64::try_from(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_millisecond()).ok()
+        };
+        let mut times =
+            Vec::from_iter(fs::read_dir(&self.0).into_iter().flatten().flatten().filter_map(time));
+        times.sort_unstable();
+        times
+    }
+
+    /// Whether the state that is about to end should be kept as a matter of course.
+    pub(super) fn is_due(&self) -> bool {
+        self.times().last().is_none_or(|last| clock::unix_ms().abs_diff(*last) >= KEEP_EVERY_MS)
+    }
+
+    pub(super) fn keep(&self, snapshot: &Snapshot, since_unix_ms: u64) -> io::Result<()> {
+        if self.path(since_unix_ms).exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.0)?;
+        ensure_room(&File::open(&self.0)?, snapshot.bytes)?;
+        let mut file = &snapshot.file;
+        file.rewind()?;
+        replace::private_file(&self.path(since_unix_ms), file)?;
+        let mut times = self.times();
+        let more = usize::try_from(free_bytes(&self.0).unwrap_or_default() / snapshot.bytes.max(1));
+        let room = more.unwrap_or(usize::MAX).saturating_add(times.len()) / SHARE;
+        while let Some(time) = surplus(&times, room, clock::unix_ms()) {
+            fs::remove_file(self.path(time))?;
+            times.retain(|other| *other != time);
+        }
+        Ok(())
+    }
+
+    pub(super) fn path(&self, unix_ms: u64) -> PathBuf {
+        let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        self.0.join(time.unwrap_or_default().strftime(NAME).to_string())
+    }
+}

@@ -1,0 +1,363 @@
+//! The thread of one SQLite database: look at it, ask the peers for their versions, publish or take a snapshot.
+//!
+//! `stead_proto::features::files::sqlite` decides.
+
+mod copy;
+mod database;
+mod history;
+mod snapshot;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::features::files::sqlite::{Brake as Braking, Facts, Live, Origin, Silence, Step, Version};
+use stead_proto::id::NodeId;
+use tokio::runtime::Runtime;
+
+use super::brake::{self, Brake};
+use super::job::{Job, PATIENCE, silence_text};
+use super::messages::{Answer, Question};
+use crate::base::clock;
+use copy::LocalCopy;
+use database::{Beside, Database};
+use snapshot::Snapshot;
+
+/// Each snapshot reads and writes the whole database. It is followed by a pause so many times as long.
+const PAUSE_PER_WORK: u32 = 4;
+/// Agents that have started are connected by then.
+const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
+/// A new holder whose snapshot was the latest this recently lacks only the old one's last changes.
+const CURRENT_FOR: Duration = Duration::from_secs(60);
+/// A fetch may take this long, and a second for each block.
+const FETCH_GRACE: Duration = Duration::from_secs(30);
+
+/// How often the time of a snapshot that is still the latest is renewed.
+const TOUCH_EVERY: Duration = Duration::from_secs(60);
+
+/// Gets the path of a database, and prints its snapshot as a tar archive with the database's name. A backup of an outdated snapshot
+/// would pass for a current one.
+pub(super) const ARCHIVE: &str = r#"name=${0##*/}
+[ -z "$(find "${0%/*}/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
+tar --create --directory "${0%/*}" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
+
+/// What the peers are told.
+#[derive(Default)]
+pub(super) struct Offer(Mutex<Offered>);
+
+#[derive(Default)]
+struct Offered {
+    /// When the database was last looked at. `None` while it is not usable.
+    looked_at: Option<Instant>,
+    own: Option<(Version, Arc<Snapshot>)>,
+    /// The snapshot that each peer is fetching, which a newer one must not interrupt.
+    fetching: BTreeMap<NodeId, Arc<Snapshot>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Peer {
+    heard_at: Option<Instant>,
+    /// How much older than that the peer's last state is which this server has, or has overruled.
+    behind: Option<Duration>,
+}
+
+struct Copying<'a> {
+    job: &'a Job,
+    runtime: &'a Runtime,
+    offer: &'a Offer,
+    since: Instant,
+    peers: BTreeMap<NodeId, Peer>,
+    origin: Origin,
+    /// When every peer last answered, and none had a later snapshot.
+    current_at: Option<Instant>,
+    brake: Brake,
+}
+
+impl Offer {
+    pub(super) fn answer(&self, peer: NodeId, question: &Question) -> Answer {
+        let mut offered = self.lock();
+        let Some(looked_at) = offered.looked_at else { return Answer::Unready };
+        match (question, offered.own.clone()) {
+            (Question::Version, own) => {
+                offered.fetching.remove(&peer);
+                let age_ms = looked_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX);
+                Answer::Version { version: own.map(|(version, _)| version), age_ms }
+            }
+            (Question::Snapshot, Some((version, own))) => {
+                offered.fetching.insert(peer, own.clone());
+                Answer::Snapshot { version, bytes: own.bytes, hashes: own.hashes.clone() }
+            }
+            (Question::Blocks { first, count }, _) => {
+                let snapshot = offered.fetching.get(&peer).cloned();
+                drop(offered);
+                snapshot
+                    .and_then(|snapshot| snapshot.read(*first, *count).ok())
+                    .map_or(Answer::Unready, Answer::Data)
+            }
+            (Question::Snapshot | Question::Changes(_) | Question::Read { .. }, _) => Answer::Unready,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Offered> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Ends when the settings change, or the agent ends.
+pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
+    let mut copying = Copying {
+        job,
+        runtime,
+        offer,
+        since: Instant::now(),
+        peers: BTreeMap::new(),
+        origin: Origin::Visitors,
+        current_at: None,
+        brake: Brake::load(home),
+    };
+    let (mut copy, mut problem, (name, path)) = (None::<LocalCopy>, None, (&job.name, &job.spec.path));
+    while job.is_wanted() {
+        let begun = Instant::now();
+        // A deployment may have replaced the directory.
+        let opened = Database::open(path).map(|database| match copy.take() {
+            Some(copy) if copy.database.tree.is_same(&database.tree) => copy,
+            Some(_) | None => LocalCopy::open(database, home.into()),
+        });
+        let round = opened.map_err(|why| format!("the directory of {path} {why}")).and_then(|mut opened| {
+            let seen = copying
+                .round(&mut opened)
+                .map_err(|error| format!("{path}: {}", crate::base::disk::explain(&error)))?;
+            copy = Some(opened);
+            Ok(seen)
+        });
+        let seen = round.unwrap_or_else(|why| FilesSeen {
+            problem: Some(format!("cannot copy {name}: {why}")),
+            is_held: copying.brake.now.is_held,
+            ..FilesSeen::default()
+        });
+        job.report(seen, &mut problem);
+        job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK));
+    }
+}
+
+impl Copying<'_> {
+    fn round(&mut self, copy: &mut LocalCopy) -> io::Result<FilesSeen> {
+        let Job { context, name, spec, .. } = self.job;
+        let (me, state) = (&context.me, context.state());
+        let looked_at = Instant::now();
+        copy.look(self.runtime)?;
+        let holder = state.files_holder(name);
+        let is_holder = holder.is_some_and(|(holder, _)| holder == *me);
+        if is_holder {
+            self.origin = Origin::Visitors;
+        }
+        let request = self.brake.request(self.job);
+        let brake = self.judge(copy, request, is_holder)?;
+        let answers = self.ask_peers();
+        let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
+        let silent = Vec::from_iter(
+            self.peers.iter().filter(|(node, _)| !answers.contains_key(node)).map(|(_, peer)| peer),
+        );
+        let facts = Facts {
+            me: *me,
+            unix_ms: clock::unix_ms(),
+            first: spec
+                .on
+                .first()
+                .and_then(|first| state.member_named(first.as_str()))
+                .map(|member| member.id),
+            holder,
+            own: copy.version(),
+            live: copy.live,
+            changed_ms: copy.changed_for().as_millis().try_into().unwrap_or(u64::MAX),
+            brake,
+            origin: self.origin,
+            was_current: self.current_at.is_some_and(|at| at.elapsed() < CURRENT_FOR),
+            peers: &answers
+                .iter()
+                .filter_map(|(node, (version, _))| Some((*node, version.clone()?)))
+                .collect(),
+            silence: match silent.as_slice() {
+                [] => Silence::Nobody,
+                some if some.iter().copied().any(is_recent) => Silence::Recent,
+                _ => Silence::Lasting,
+            },
+        };
+        let (step, all_answer) = (facts.decide(), silent.is_empty());
+        let fetch = |copy: &LocalCopy, peer: NodeId| {
+            self.fetch(copy, peer)
+                .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(peer))))
+        };
+        match &step {
+            Step::Wait | Step::Stray => {}
+            Step::Publish(version) => copy.publish(version.clone())?,
+            Step::Take(peer) => copy.take(self.runtime, fetch(copy, *peer)?, self.origin)?,
+            Step::Recover => copy.recover(self.runtime)?,
+            Step::Follow(peer) => copy.follow(fetch(copy, *peer)?)?,
+        }
+        if copy.live == Live::Same {
+            (self.brake.now.is_held, self.brake.now.file) = (false, copy.database.identity());
+        }
+        self.brake.store()?;
+        if all_answer && answers.values().all(|(version, _)| copy.version() >= version.as_ref()) {
+            self.current_at = Some(Instant::now());
+        }
+        let has_holders = holder
+            .and_then(|(holder, _)| answers.get(&holder))
+            .is_some_and(|(its, _)| copy.version() >= its.as_ref());
+        if let Some((_, own)) = copy.own.as_ref().filter(|_| is_holder || has_holders)
+            && !own.file.metadata()?.modified()?.elapsed().is_ok_and(|age| age < TOUCH_EVERY)
+        {
+            own.file.set_modified(SystemTime::now())?;
+        }
+        if !is_holder && copy.live == Live::Same {
+            self.origin = Origin::Stray;
+        }
+        let mut offered = self.offer.lock();
+        (offered.looked_at, offered.own) = (Some(looked_at), copy.own.clone());
+        drop(offered);
+        for (node, (version, age)) in answers {
+            if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
+                self.peers.entry(node).or_default().behind = Some(age);
+            }
+        }
+        Ok(self.seen(copy, &step))
+    }
+
+    /// Carries out a request, and decides whether the changes are held.
+    fn judge(
+        &mut self,
+        copy: &mut LocalCopy,
+        request: Option<FilesRequest>,
+        is_holder: bool,
+    ) -> io::Result<Braking> {
+        if let Some(request) = request {
+            // Whatever the request replaces can be restored.
+            copy.keep_own();
+            let answer = match request.order {
+                FilesOrder::Reject if self.brake.now.is_held => {
+                    copy.reject(self.runtime).map(|()| FilesAnswer::Done)?
+                }
+                FilesOrder::Restore(unix_ms) if is_holder && !self.brake.now.is_held => {
+                    copy.restore(self.runtime, unix_ms)?
+                }
+                FilesOrder::Accept(_) | FilesOrder::Reject | FilesOrder::Restore(_) => FilesAnswer::Done,
+            };
+            self.brake.answer(request, answer);
+            if matches!(answer, FilesAnswer::RestoredDatabase(_)) && copy.live == Live::Changed {
+                return Ok(Braking::Released);
+            }
+            if request.order == FilesOrder::Reject {
+                (self.brake.now.is_held, self.brake.now.file) = (false, None);
+            }
+        }
+        let was_held = self.brake.now.is_held && copy.live == Live::Changed;
+        let is_replaced = self.brake.now.file.is_some_and(|file| Some(file) != copy.database.identity());
+        let file = if is_replaced { FileIdentity::Replaced } else { FileIdentity::Same };
+        let is_suspect = was_held || copy.is_suspect(self.runtime, file)?;
+        if !brake::is_on(self.job) {
+            return Ok(if was_held { Braking::Released } else { Braking::Off });
+        }
+        self.brake.now.is_held = is_suspect;
+        Ok(if is_suspect { Braking::Holds } else { Braking::Off })
+    }
+
+    /// The version of each peer that answers, and the age of its last look.
+    fn ask_peers(&mut self) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
+        let (servers, mut answers) =
+            (self.job.context.states.borrow().files_servers(&self.job.name), BTreeMap::new());
+        self.peers.retain(|node, _| servers.contains(node));
+        self.offer.lock().fetching.retain(|node, _| servers.contains(node));
+        for node in servers.into_iter().filter(|node| *node != self.job.context.me) {
+            let peer = self.peers.entry(node).or_default();
+            if let Some(Answer::Version { version, age_ms }) =
+                self.job.ask(self.runtime, node, Question::Version)
+            {
+                peer.heard_at = Some(Instant::now());
+                answers.insert(node, (version, Duration::from_millis(age_ms.into())));
+            }
+        }
+        answers
+    }
+
+    fn fetch(&self, copy: &LocalCopy, peer: NodeId) -> io::Result<(Version, Snapshot)> {
+        let (begun, lost) = (Instant::now(), || io::Error::other("it has stopped answering"));
+        let Some(Answer::Snapshot { version, bytes, hashes }) =
+            self.job.ask(self.runtime, peer, Question::Snapshot)
+        else {
+            return Err(lost());
+        };
+        let read = |first, count| {
+            let is_in_time = begun.elapsed() < FETCH_GRACE + Duration::from_secs(first);
+            let answer =
+                self.job.ask(self.runtime, peer, Question::Blocks { first, count }).filter(|_| is_in_time);
+            if let Some(Answer::Data(data)) = answer { Ok(data) } else { Err(lost()) }
+        };
+        let file = copy.database.tree.create(&copy.database.beside(Beside::Fetched))?;
+        Ok((version, Snapshot::fetch(file, bytes, hashes, copy.own.as_ref().map(|(_, own)| &**own), read)?))
+    }
+
+    fn seen(&self, copy: &LocalCopy, step: &Step) -> FilesSeen {
+        let (Job { name, spec, .. }, state) = (self.job, self.job.context.states.borrow().clone());
+        let is_old =
+            |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > PATIENCE + 4 * self.job.half();
+        let silent = self.peers.iter().find(|(_, peer)| is_old(peer.heard_at));
+        let problem = if self.brake.now.is_held {
+            Some(brake::held_text(
+                self.job,
+                &format!("a database {name} that is damaged, replaced or much smaller"),
+            ))
+        } else if let Some(lost) = copy.lost() {
+            Some(format!(
+                "had changes of {name} that the other servers lack. They are in {lost:?} beside it. Compare the two, then delete that"
+            ))
+        } else if let Some((node, peer)) = silent {
+            Some(silence_text(name, &state.name_of(*node), peer.behind))
+        } else if *step == Step::Stray {
+            Some(format!(
+                "writes to {name} without holding the endpoint. These changes will be set aside. Run jobs that write only on the holder"
+            ))
+        } else if copy.own.is_none() && is_old(None) {
+            Some(format!("has no copy of {name}: {} must exist on the first server in `on`", spec.path))
+        } else {
+            None
+        };
+        let behind = |(node, peer): (&NodeId, &Peer)| {
+            Some((*node, peer.behind?.as_millis().try_into().unwrap_or(u32::MAX)))
+        };
+        FilesSeen {
+            files: copy.own.is_some().into(),
+            bytes: copy.own.as_ref().map_or(0, |(_, own)| own.bytes),
+            behind_ms: self.peers.iter().filter_map(behind).collect(),
+            problem,
+            is_held: self.brake.now.is_held,
+            answer: self.brake.now.answer,
+            ..FilesSeen::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outdated_snapshot_is_not_backed_up() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshot = std::fs::File::create(directory.path().join(".stead-shop.db.snapshot")).unwrap();
+        let archive = || {
+            std::process::Command::new("sh")
+                .args(["-c", ARCHIVE])
+                .arg(directory.path().join("shop.db"))
+                .output()
+                .unwrap()
+        };
+        assert!(archive().status.success());
+        snapshot.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
+        assert!(!archive().status.success());
+    }
+}

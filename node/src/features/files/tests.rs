@@ -1,0 +1,341 @@
+//! Servers with real directories, which call each other directly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use sha2::{Digest as _, Sha256};
+use stead_proto::features::files::history::KEPT_MS;
+use stead_proto::features::files::{Content, Entry, FilePath};
+use stead_proto::id::NodeId;
+use stead_proto::limits::DAY_MS;
+
+use super::follower::Follower;
+use super::replica::{Braking, Replica};
+
+const NOBODY: u32 = 65_534;
+
+struct Server {
+    replica: Replica,
+    followers: BTreeMap<usize, Follower>,
+    run: u64,
+    directory: tempfile::TempDir,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Write(&'static str),
+    Delete(&'static str),
+    Scan,
+    Pull(usize),
+    Store,
+    /// Loses what the index has learned since it was stored.
+    Crash,
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 40, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn servers_converge_and_only_a_user_removes_a_content(steps in prop::collection::vec((0..3_usize, step()), 1..50)) {
+        let (mut all, mut wanted) = (servers::<3>(), BTreeSet::new());
+        for (number, (at, step)) in steps.into_iter().enumerate() {
+            match step {
+                Step::Write(name) | Step::Delete(name) => {
+                    all[at].files().get(name).map(|old| wanted.remove(old));
+                    let _ = fs::remove_file(all[at].path(name));
+                    if matches!(step, Step::Write(_)) {
+                        all[at].write(name, &number.to_string());
+                        wanted.insert(number.to_string());
+                    }
+                }
+                Step::Scan => all[at].scan(),
+                Step::Pull(from) => pull(&mut all, at, (at + from) % 3),
+                Step::Store => all[at].replica.store().unwrap(),
+                Step::Crash => all[at].replica = open(at, all[at].directory.path()),
+            }
+        }
+        settle(&mut all);
+        prop_assert!(all.iter().all(|server| server.files() == all[0].files()));
+        let kept = BTreeSet::from_iter(all[0].files().into_values());
+        prop_assert!(wanted.is_subset(&kept), "{wanted:?} {:?}", all[0].files());
+    }
+}
+
+#[test]
+fn many_files_and_a_large_one_arrive_with_their_modes_and_times() {
+    let mut all = servers::<2>();
+    (0..260).for_each(|number| all[0].write(&format!("d/{number}"), ""));
+    all[0].write("large", &"0123456789".repeat(120_000));
+    fs::set_permissions(all[0].path("large"), fs::Permissions::from_mode(0o4750)).unwrap();
+    settle(&mut all);
+    assert!(all[0].files() == all[1].files() && all[1].files().len() == 261);
+    let [there, here] = [0, 1].map(|at| fs::metadata(all[at].path("large")).unwrap());
+    assert_eq!((here.mode() & 0o7777, here.mtime(), here.uid()), (0o750, there.mtime(), there.uid()));
+}
+
+#[test]
+fn what_a_peer_deletes_or_overwrites_is_in_the_trash() {
+    let mut all = servers::<2>();
+    for content in ["first", "second", "third"] {
+        all[0].write("d/changed", content);
+        all[0].write("deleted", "first");
+        settle(&mut all);
+    }
+    fs::remove_file(all[0].path("deleted")).unwrap();
+    settle(&mut all);
+    assert_eq!(all[1].files(), [("d/changed".into(), "third".into())].into());
+    let trash = super::trash::Trash(all[1].directory.path().join("home/trash"));
+    assert_eq!(Vec::from_iter(read_all(&trash.0).into_values()), ["first", "first"]);
+    trash.expire(crate::base::clock::unix_ms() + KEPT_MS + 2 * DAY_MS);
+    assert!(read_all(&trash.0).is_empty());
+}
+
+#[test]
+fn a_directory_that_has_vanished_is_filled_again_and_deletes_nothing() {
+    let mut all = servers::<2>();
+    all[0].write("a", "1");
+    settle(&mut all);
+    fs::remove_dir_all(all[0].path("")).unwrap();
+    assert!(all[0].replica.scan(Braking::On).unwrap_err().to_string().starts_with("does not exist"));
+    make_directory(&all[0].path(""));
+    settle(&mut all);
+    assert_eq!(all.map(|server| server.files().len()), [1, 1]);
+}
+
+#[test]
+fn a_mistake_with_many_files_is_held_until_it_is_rejected() {
+    let mistakes: [fn(&Server); 3] = [
+        |server| fs::remove_dir_all(server.path("2027")).unwrap(),
+        |server| {
+            fs::rename(server.path("2027"), server.directory.path().join("elsewhere")).unwrap();
+            symlink(server.directory.path().join("elsewhere"), server.path("2027")).unwrap();
+            server.replica.scan(Braking::On).unwrap();
+            fs::remove_file(server.path("2027")).unwrap();
+        },
+        |server| (0..30).for_each(|number| server.write_old(&format!("2027/{number}"), "from a backup")),
+    ];
+    for mistake in mistakes {
+        let mut all = with_photos();
+        let photos = all[0].files();
+        mistake(&all[1]);
+        // A peer that restarts lists all its files again.
+        all[0].replica.store().unwrap();
+        all[0].replica = open(0, all[0].directory.path());
+        settle(&mut all);
+        assert!(all[1].replica.scan(Braking::Holding).unwrap().is_held && all[0].files() == photos);
+
+        all[1].replica.reject(7).unwrap();
+        settle(&mut all);
+        assert!(all.iter().all(|server| server.files() == photos));
+    }
+}
+
+#[test]
+fn an_accepted_deletion_is_passed_on_and_can_be_restored() {
+    let mut all = with_photos();
+    let (photos, before) = (all[0].files(), crate::base::clock::unix_ms() - 1_000);
+    fs::remove_dir_all(all[1].path("2027")).unwrap();
+    all[1].replica.scan(Braking::Off).unwrap();
+    settle(&mut all);
+    assert!(all[0].files().is_empty());
+
+    assert_eq!(all[0].replica.restore(7, before + DAY_MS).unwrap(), 0);
+    assert_eq!(all[0].replica.restore(8, before).unwrap(), 30);
+    settle(&mut all);
+    assert!(all.iter().all(|server| server.files() == photos));
+}
+
+#[test]
+fn moving_many_files_is_no_mistake() {
+    let mut all = with_photos();
+    fs::rename(all[1].path("2027"), all[1].path("archive")).unwrap();
+    settle(&mut all);
+    assert!(all[0].files() == all[1].files() && all[0].files().contains_key("archive/0"));
+}
+
+#[test]
+fn the_files_of_an_old_image_lose_their_conflicts() {
+    let mut all = servers::<2>();
+    all[0].write("a", "new");
+    all[0].scan();
+    all[1].write_old("a", "old");
+    settle(&mut all);
+    assert_eq!(all.map(|server| server.files()["a"].clone()), ["new", "new"]);
+}
+
+#[test]
+fn a_directory_is_copied_although_its_owner_cannot_enter_the_one_above() {
+    let mut all = servers::<2>();
+    all[0].write("d/a", "1");
+    all.iter().for_each(|server| {
+        fs::set_permissions(&server.directory, fs::Permissions::from_mode(0o700)).unwrap()
+    });
+    settle(&mut all);
+    assert_eq!(all[1].files().len(), 1);
+}
+
+#[test]
+fn links_and_sqlite_databases_are_neither_copied_nor_replaced() {
+    let mut all = servers::<2>();
+    all[0].write("shop.db", "SQLite format 3\0a");
+    all[0].write("shop.db-wal", "log");
+    all[1].write("shop.db", "");
+    symlink("/etc/hostname", all[0].path("link")).unwrap();
+    settle(&mut all);
+    assert_eq!(all[0].replica.scan(Braking::On).unwrap().skipped, 3);
+    assert_eq!(all.map(|server| (server.files().len(), server.files()["shop.db"].len())), [(2, 17), (1, 0)]);
+}
+
+#[test]
+fn a_hostile_peer_gets_through_no_link_and_installs_no_false_content() {
+    let [mut server] = servers();
+    let outside = server.directory.path().join("outside");
+    make_directory(&outside);
+    symlink(&outside, server.path("link")).unwrap();
+    server.scan();
+    let offer = |path: &str, at, sent: &'static [u8]| {
+        let content = Content {
+            hash: Sha256::digest("evil").into(),
+            bytes: 4,
+            mode: 0o6777,
+            modified_unix_ms: u64::MAX,
+        };
+        let entry = Entry { version: vec![(NodeId(9), at)], content: Some(content) };
+        server.replica.take(&FilePath::try_from(Vec::from(path)).unwrap(), &entry, |_| Ok(sent.into())).ok()
+    };
+    assert_eq!(
+        [offer("link/a", 1, b"evil"), offer("a", u64::MAX, b"evil"), offer("a", 1, b"good")],
+        [None, None, Some(false)]
+    );
+    assert!(server.files().is_empty() && read_all(&outside).is_empty());
+    assert_eq!(offer("a", 1, b"evil, and more"), Some(true));
+    assert_eq!(
+        fs::metadata(server.path("a")).map(|file| (file.len(), file.mode() & 0o7000)).unwrap(),
+        (4, 0)
+    );
+}
+
+#[test]
+fn a_directory_of_root_or_behind_a_link_is_refused() {
+    let [server] = servers();
+    symlink(server.directory.path(), server.path("link")).unwrap();
+    let refusal = |path: &Path| super::tree::Tree::open(path).unwrap_err().to_string();
+    assert!(refusal(Path::new("/etc")).starts_with("belongs to root"));
+    assert!(refusal(&server.path("link/files")).contains("has a link"));
+}
+
+fn with_photos() -> [Server; 2] {
+    let mut all = servers();
+    (0..30).for_each(|number| all[0].write(&format!("2027/{number}"), &number.to_string()));
+    settle(&mut all);
+    all
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let name = || prop::sample::select(&["a", "d/b.jpg"][..]);
+    prop_oneof![
+        3 => name().prop_map(Step::Write),
+        1 => name().prop_map(Step::Delete),
+        2 => Just(Step::Scan),
+        4 => (1..3_usize).prop_map(Step::Pull),
+        1 => Just(Step::Store),
+        1 => Just(Step::Crash),
+    ]
+}
+
+fn servers<const N: usize>() -> [Server; N] {
+    std::array::from_fn(|at| {
+        let directory = tempfile::tempdir().unwrap();
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
+        make_directory(&directory.path().join("files"));
+        Server { replica: open(at, directory.path()), followers: BTreeMap::new(), run: 0, directory }
+    })
+}
+
+fn open(at: usize, directory: &Path) -> Replica {
+    Replica::open(
+        NodeId(at.try_into().unwrap()),
+        &directory.canonicalize().unwrap().join("files"),
+        directory.join("home"),
+    )
+}
+
+fn pull(all: &mut [Server], to: usize, from: usize) {
+    all[to].scan();
+    let mut follower = all[to].followers.remove(&from).unwrap_or_default();
+    follower.pull(
+        &all[to].replica,
+        |question| Some(all[from].replica.answer(&question)),
+        Instant::now() + Duration::from_secs(60),
+    );
+    assert_eq!(follower.failure, None);
+    all[to].followers.insert(from, follower);
+}
+
+/// Enough rounds for a conflict between three, and for the copies of its losers.
+fn settle(all: &mut [Server]) {
+    let pairs = Vec::from_iter((0..all.len()).flat_map(|to| (0..all.len()).map(move |from| (to, from))));
+    for (to, from) in pairs.iter().filter(|(to, from)| to != from).cycle().take(4 * pairs.len()) {
+        pull(all, *to, *from);
+    }
+}
+
+impl Server {
+    fn scan(&mut self) {
+        assert_eq!(self.replica.scan(Braking::On).unwrap().failure, None);
+        if std::mem::replace(&mut self.run, self.replica.run()) != self.run {
+            self.followers.clear();
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join("files").join(name)
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        make_directory(self.path(name).parent().unwrap());
+        fs::write(self.path(name), content).unwrap();
+        give_away(&self.path(name));
+    }
+
+    fn write_old(&self, name: &str, content: &str) {
+        self.write(name, content);
+        let yesterday = std::time::SystemTime::now() - Duration::from_millis(DAY_MS);
+        fs::File::open(self.path(name)).unwrap().set_modified(yesterday).unwrap();
+    }
+
+    fn files(&self) -> BTreeMap<String, String> {
+        read_all(&self.path(""))
+    }
+}
+
+fn read_all(directory: &Path) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(directory).unwrap().flatten() {
+        let (name, kind) = (entry.file_name().into_string().unwrap(), entry.file_type().unwrap());
+        if kind.is_dir() {
+            all.extend(
+                read_all(&entry.path()).into_iter().map(|(rest, text)| (format!("{name}/{rest}"), text)),
+            );
+        } else if kind.is_file() && name != ".stead-files" {
+            all.insert(name, fs::read_to_string(entry.path()).unwrap());
+        }
+    }
+    all
+}
+
+fn make_directory(path: &Path) {
+    fs::create_dir_all(path).unwrap();
+    give_away(path);
+}
+
+fn give_away(path: &Path) {
+    if rustix::process::geteuid().is_root() {
+        chown(path, Some(NOBODY), Some(NOBODY)).unwrap();
+    }
+}

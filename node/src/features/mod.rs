@@ -1,0 +1,90 @@
+//! The features: one folder for each, with the same name as in the other crates.
+//!
+//! A feature watches the replicated state, asks its decisions in `stead_proto::features` what to do, acts, and publishes what it
+//! saw as an observation. The leader turns the observations of all servers into incidents.
+//!
+//! **Invariant.** A feature imports another only as ARCHITECTURE.md lists it.
+
+pub(crate) mod absence;
+pub mod abuse;
+pub(crate) mod access;
+pub mod backup;
+pub mod certificates;
+pub(crate) mod configuration;
+mod context;
+pub mod database;
+pub mod fence;
+pub(crate) mod files;
+pub(crate) mod firewall;
+pub mod forwarding;
+pub(crate) mod integrity;
+pub(crate) mod locks;
+pub mod notify;
+pub(crate) mod rebuild;
+pub(crate) mod secret_files;
+pub mod status_page;
+
+mod links;
+
+pub(crate) use context::{Ask, Context, blocking};
+pub(crate) use links::{Calls, Links, Reads};
+
+use tokio::task::JoinSet;
+
+use crate::base::config::Config;
+use crate::base::identity::Identity;
+use crate::transport::Transport;
+
+/// What only some features need, and a simulated agent lacks.
+pub(crate) struct Server<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) identity: &'a Identity,
+    pub(crate) transport: &'a Transport,
+    /// The stable name of this agent's kernel objects.
+    pub(crate) instance: &'a str,
+    pub(crate) calls: Calls,
+}
+
+/// Starts the features that run by themselves. None of them ends before the agent.
+pub(crate) fn start(
+    context: &Context,
+    server: Server<'_>,
+    links: &Links,
+    reads: Reads,
+    tasks: &mut JoinSet<()>,
+) {
+    let Server { config, identity, transport, instance, calls } = server;
+    tasks.spawn(absence::disks::run(context.clone()));
+    tasks.spawn(absence::full_disk::run(context.clone()));
+    tasks.spawn(access::run(context.clone()));
+    tasks.spawn(backup::run(context.clone(), calls.dumps, reads.dumps, links.snapshots.clone()));
+    tasks.spawn(certificates::run(context.clone(), links.certificate_claims.clone(), links.tls_keys.clone()));
+    tasks.spawn(configuration::run(context.clone()));
+    tasks.spawn(
+        database::Databases::new(
+            context.clone(),
+            config,
+            identity,
+            links.database_peers.subscribe(),
+            links.is_shutting_down.subscribe(),
+        )
+        .run(),
+    );
+    tasks.spawn(files::run(context.clone(), calls.files, reads.files));
+    tasks.spawn(
+        firewall::Keeper::new(
+            context.clone(),
+            config,
+            instance,
+            transport.clone(),
+            links.bans.subscribe(),
+            links.findings.clone(),
+        )
+        .run(),
+    );
+    tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
+    tasks.spawn(locks::run(context.clone()));
+    tasks.spawn(rebuild::run(context.clone(), identity.clone()));
+    tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));
+    tasks.spawn(status_page::run(context.clone(), links.tls_keys.clone()));
+}

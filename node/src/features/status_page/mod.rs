@@ -1,0 +1,129 @@
+//! The status page and its Atom feed, which every node serves on the port of `[status]`.
+//!
+//! **Invariant.** Requests are answered from prepared bytes, so visitors cause no work in the event loop.
+
+mod render;
+mod view;
+
+pub use crate::base::text::uuid;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::admin::Status;
+use stead_proto::features::status_page::spec::StatusPageSpec;
+use stead_proto::incident::IncidentKind;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::features::{Context, blocking};
+use crate::holding::{self, Response, TlsKeys};
+use crate::service;
+use render::Files;
+use view::View;
+
+const REFRESH_EVERY: Duration = Duration::from_secs(2);
+/// The timeout of the `publish` command, and the pause after a failure.
+const PUBLISH_WITHIN: Duration = Duration::from_secs(60);
+
+/// The responses for the page, the feed, and any other path.
+struct Responses([Arc<Response>; 3]);
+
+/// Runs until the agent ends.
+pub(crate) async fn run(context: Context, keys: TlsKeys) {
+    let (publication, published) = watch::channel(None);
+    let directory = context.run_dir.join("status");
+    tokio::join!(serve(context, keys, publication), publish(&directory, published));
+}
+
+async fn serve(
+    mut context: Context,
+    keys: TlsKeys,
+    publication: watch::Sender<Option<(Vec<String>, Files)>>,
+) {
+    let (responses, mut servers) = (watch::Sender::new(Responses::of(&Files::default())), JoinSet::new());
+    // The port, and whether there is a certificate.
+    let (mut bound, mut warned) = (None, None);
+    loop {
+        let is_open = bound.is_some();
+        let state = context.state_where(|state| is_open || state.site.status.is_some()).await;
+        if let Some((spec, status)) = state.site.status.as_ref().zip(context.status().await) {
+            let files = render::files(spec, &View::of(&status));
+            responses.send_replace(Responses::of(&files));
+            let next = publishes(spec, &status).then(|| (spec.publish.clone(), files));
+            publication.send_if_modified(|last| std::mem::replace(last, next.clone()) != next);
+        }
+        let wanted = state.site.status.as_ref().map(|spec| (spec.port, !keys.is_empty()));
+        if wanted != bound {
+            servers.shutdown().await;
+            let listening = wanted.map_or(Ok(()), |(port, _)| listen(port, &keys, &responses, &mut servers));
+            bound = wanted.filter(|_| listening.is_ok());
+            if let (Err(error), true) = (listening, std::mem::replace(&mut warned, wanted) != wanted) {
+                tracing::warn!(%error, "cannot serve the status page: is the port of [status] in use?");
+            }
+        }
+        context.pause(Some(REFRESH_EVERY)).await;
+    }
+}
+
+fn listen(
+    port: u16,
+    keys: &TlsKeys,
+    responses: &watch::Sender<Responses>,
+    servers: &mut JoinSet<()>,
+) -> std::io::Result<()> {
+    let responses = responses.subscribe();
+    let answer: holding::Responder = Arc::new(move |request| {
+        let [page, feed, other] = &responses.borrow().0;
+        // The last part only, so that a web server may pass on any prefix.
+        match request.path().rsplit('/').next() {
+            Some("" | "status" | render::PAGE) => page.clone(),
+            Some(render::FEED) => feed.clone(),
+            Some(_) | None => other.clone(),
+        }
+    });
+    servers.spawn(holding::serve_at(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), keys, answer.clone())?);
+    match holding::serve_at(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), keys, answer) {
+        Ok(server) => drop(servers.spawn(server)),
+        Err(error) => tracing::debug!(%error, "no status page over IPv6"),
+    }
+    Ok(())
+}
+
+/// The first node that is neither lost nor isolated publishes. One that has lost the others does not know the state.
+fn publishes(spec: &StatusPageSpec, status: &Status) -> bool {
+    let state = &status.state;
+    let first = state.trusted().find(|node| state.incidents.open(&IncidentKind::NodeLost(*node)).is_none());
+    !spec.publish.is_empty() && status.leader_fresh && first == Some(status.node)
+}
+
+async fn publish(directory: &Path, mut publications: watch::Receiver<Option<(Vec<String>, Files)>>) {
+    while publications.changed().await.is_ok() {
+        let Some((mut command, files)) = publications.borrow_and_update().clone() else { continue };
+        let (begun, into) = (Instant::now(), directory.to_owned());
+        command.push(directory.display().to_string());
+        let published = match blocking(move || files.write(&into)).await {
+            Ok(()) => service::run_to_end(&command, PUBLISH_WITHIN).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(why) = published {
+            tracing::warn!(%why, "cannot publish the status page; trying again in a minute");
+            tokio::time::sleep_until(begun + PUBLISH_WITHIN).await;
+            publications.mark_changed();
+        }
+    }
+}
+
+impl Responses {
+    fn of(files: &Files) -> Self {
+        let headers = "Cache-Control: max-age=10\r\nContent-Security-Policy: default-src 'none'; style-src 'unsafe-inline'\r\n";
+        let all = [
+            ("200 OK", "text/html", files.page.as_str()),
+            ("200 OK", "application/atom+xml", &files.feed),
+            ("404 Not Found", "text/plain", "Not found\n"),
+        ];
+        Self(all.map(|(status, kind, body)| Arc::new(Response::new(status, headers, kind, body))))
+    }
+}

@@ -1,6 +1,0 @@
-//! Decisions about the site's TLS certificates: when to order one, when to warn, and which to revoke.
-//!
-//! **Invariant.** Times are Unix seconds by the CA's clock, because a server's own clock may be wrong.
-
-pub mod renewal;
-pub mod revocation;

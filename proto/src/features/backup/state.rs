@@ -1,0 +1,45 @@
+//! Which servers make a backup, where they get their dumps, and operators' requests for one.
+
+use super::spec::BackupSpec;
+use crate::command::Outcome;
+use crate::features::backup::BackupRequest;
+use crate::id::{Name, NodeId};
+use crate::reason::{Reason, Refusal};
+use crate::state::State;
+use alloc::{collections::BTreeSet, vec::Vec};
+
+impl State {
+    /// The servers that make a backup, and so may read its data.
+    #[must_use]
+    pub fn backup_servers(&self, name: &Name) -> BTreeSet<NodeId> {
+        self.site.backups.get(name).map(|spec| self.trusted_among(&spec.servers)).unwrap_or_default()
+    }
+
+    /// The servers that `node` asks for a dump, in order: itself, the other current copies, and last a primary.
+    #[must_use]
+    pub fn backup_sources(&self, name: &Name, node: NodeId) -> Vec<NodeId> {
+        let Some(of) = self.site.backups.get(name).map(|spec| &spec.of) else { return Vec::new() };
+        let (record, servers) = (self.databases.get(of), self.database_servers(of));
+        let copies = record.map_or_else(|| self.files_servers(of), |record| &record.synced & &servers);
+        let mut sources = Vec::from_iter(copies);
+        sources.sort_by_key(|source| *source != node);
+        sources.extend(record.map(|record| record.primary).filter(|primary| servers.contains(primary)));
+        sources
+    }
+
+    /// How long each server of a database keeps its log, so that backups can fetch it.
+    #[must_use]
+    pub fn log_kept_ms(&self, database: &Name) -> Option<u64> {
+        let archives =
+            self.site.backups.values().filter(|backup| backup.of == *database && backup.point_in_time_ms > 0);
+        archives.map(BackupSpec::age_ms_max).max()
+    }
+
+    pub(crate) fn request_backup(&mut self, name: Name, request: BackupRequest) -> Result<Outcome, Refusal> {
+        if !self.site.backups.contains_key(&name) {
+            return Err(Reason::NoSuchBackup { backup: name }.into());
+        }
+        self.backups.insert(name, request);
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,103 @@
+//! Which snapshots may go although the last run has not passed all checks. Without that, a proof that keeps failing would
+//! fill the disk, and a full disk would never get room again.
+//!
+//! **Invariant.** The last proven snapshot stays.
+
+use super::Snapshot;
+use super::spec::Keep;
+use crate::limits::DAY_MS;
+use alloc::{collections::BTreeSet, vec::Vec};
+
+/// An unproven dump of so many times the size of the proven one is a mistake or an attack, if it fills the disk.
+const OVERSIZED: u64 = 4;
+/// One snapshot stays for each such period, and so at least one for each calendar month. Three periods cover a month.
+const PERIOD_MS: u64 = 14 * DAY_MS;
+
+/// Why the usual expiry has not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Only the snapshots since the last proven one are thinned, so that bad ones never push out good ones.
+    ProofFails,
+    Shrunk,
+    DiskFull,
+}
+
+/// Those of the sorted `snapshots` to remove.
+#[must_use]
+pub fn expendable(
+    snapshots: &[Snapshot],
+    keep: Keep,
+    proven_unix_ms: Option<u64>,
+    obstacle: Obstacle,
+    now_unix_ms: u64,
+) -> Vec<&Snapshot> {
+    let proven = snapshots.iter().find(|snapshot| Some(snapshot.unix_ms) == proven_unix_ms);
+    let (mut days, mut months, mut found) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for (place, snapshot) in snapshots.iter().rev().enumerate() {
+        let is_later = proven_unix_ms.is_none_or(|proven| snapshot.unix_ms > proven);
+        let is_oversized = is_later && proven.is_some_and(|proven| snapshot.bytes / OVERSIZED > proven.bytes);
+        if obstacle == Obstacle::DiskFull && is_oversized {
+            found.push(snapshot);
+            continue;
+        }
+        let is_daily = days.len() < keep.daily.into() && days.insert(snapshot.unix_ms / DAY_MS);
+        let is_monthly =
+            months.len() < 3 * usize::from(keep.monthly) && months.insert(snapshot.unix_ms / PERIOD_MS);
+        let is_recent = place == 0 || now_unix_ms.saturating_sub(snapshot.unix_ms) <= keep.within_ms.into();
+        let is_guarded = proven == Some(snapshot) || (obstacle == Obstacle::ProofFails && !is_later);
+        if !(is_daily || is_monthly || is_recent || is_guarded) {
+            found.push(snapshot);
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::String;
+
+    const HOUR_MS: u64 = 3_600_000;
+    const KEEP: Keep = Keep { within_ms: 86_400_000, daily: 3, monthly: 0 };
+
+    #[test]
+    fn a_proof_that_fails_for_months_leaves_few_snapshots_and_all_from_before() {
+        let left = left(&hourly(2_400), Some(30), Obstacle::ProofFails, 2_400);
+        assert!(left.starts_with(&Vec::from_iter(0..=30)) && left.len() <= 31 + 25 + 3, "{left:?}");
+    }
+
+    #[test]
+    fn a_full_disk_gets_room_as_time_passes_but_keeps_the_proven_and_the_newest() {
+        assert_eq!(left(&hourly(240), Some(30), Obstacle::DiskFull, 999), [30, 191, 215, 239]);
+    }
+
+    #[test]
+    fn a_dump_that_has_filled_the_disk_goes_unless_it_was_proven() {
+        let mut snapshots = hourly(3);
+        snapshots[2].bytes = 9_000;
+        assert_eq!(left(&snapshots, Some(1), Obstacle::DiskFull, 3), [0, 1]);
+        assert_eq!(left(&snapshots, Some(2), Obstacle::DiskFull, 3), [0, 1, 2]);
+        assert_eq!(left(&snapshots, Some(1), Obstacle::ProofFails, 3), [0, 1, 2]);
+    }
+
+    fn hourly(hours: u64) -> Vec<Snapshot> {
+        (0..hours)
+            .map(|hour| Snapshot {
+                id: String::new(),
+                unix_ms: hour * HOUR_MS,
+                bytes: 100,
+                from: String::new(),
+            })
+            .collect()
+    }
+
+    /// All times are hours.
+    fn left(snapshots: &[Snapshot], proven: Option<u64>, obstacle: Obstacle, now: u64) -> Vec<u64> {
+        let gone = expendable(snapshots, KEEP, proven.map(|hour| hour * HOUR_MS), obstacle, now * HOUR_MS);
+        snapshots
+            .iter()
+            .filter(|snapshot| !gone.contains(snapshot))
+            .map(|snapshot| snapshot.unix_ms / HOUR_MS)
+            .collect()
+    }
+}

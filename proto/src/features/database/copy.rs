@@ -1,0 +1,166 @@
+//! A server that is not the primary: it follows, offers to take over, and repairs its copy.
+//!
+//! **Invariant.** Data that may hold acknowledged commits which the primary lacks is touched only if an operator
+//! has named this server, and is then kept.
+
+use super::backoff::Backoff;
+use super::local::{Action, Data, Marker, Server, Standby};
+use super::record::{Change, Position, Record};
+use super::seen::{DatabaseSeen, Problem, Stage};
+use super::turn::Turn;
+use crate::marks::Mark;
+use crate::rules::Rule;
+use crate::text::bounded_text;
+use crate::time::{Instant, Span};
+use alloc::collections::BTreeSet;
+
+/// A copy on an earlier timeline that makes no progress for this long has commits that the primary lacks.
+const REWIND_AFTER: Span = Span::from_ms(1_500);
+/// Without progress for this long, the primary no longer has the log that the copy needs.
+const COPY_AFTER: Span = Span::from_ms(60_000);
+/// The same while the server starts, where progress cannot be seen.
+const COPY_AFTER_STARTING: Span = Span::from_ms(900_000);
+/// The pause between new copies, in case they do not help.
+const COPIES: [Span; 2] = [Span::from_ms(60_000), Span::from_ms(21_600_000)];
+
+#[derive(Debug, Default)]
+pub(super) struct Following {
+    /// Since when the copy has stayed at one position, although a primary serves.
+    stuck: Option<(Option<Position>, Instant)>,
+    rewound_in: Option<u64>,
+    copies: Backoff,
+}
+
+impl Following {
+    pub(super) fn restart_timer(&mut self) {
+        // Starting again and again is no progress.
+        self.stuck.take_if(|(position, _)| position.is_some());
+    }
+
+    pub(super) fn step(&mut self, turn: &mut Turn<'_>, record: &Record) {
+        let facts = turn.facts;
+        let serves = |peer: &&DatabaseSeen| peer.stage == Stage::Primary && peer.revision >= record.epoch;
+        let primary = facts.peers.get(&record.primary).filter(serves);
+        let timeline = primary.and_then(|primary| primary.position).map(|position| position.timeline);
+        let position = facts.local.server.position();
+        let stuck =
+            self.stuck.take().filter(|(before, _)| *before == position).unwrap_or((position, facts.now));
+        let marker = match usable_data(turn, record, timeline) {
+            Ok(Some(marker)) => marker,
+            Err(problem) if !record.replace.contains(&facts.me) => return turn.complain(problem),
+            unusable @ (Ok(None) | Err(_)) => {
+                copy_anew(turn, primary, Action::Copy { keeps_old: unusable.is_err() });
+                return;
+            }
+        };
+        let patience = match &facts.local.server {
+            Server::Writable(_) => {
+                turn.act(Action::Kill);
+                return;
+            }
+            Server::Hung => return,
+            Server::Stopped if !turn.may_start => return,
+            Server::Stopped => COPY_AFTER,
+            Server::Unavailable => COPY_AFTER_STARTING,
+            Server::Standby(standby) => {
+                if follow(turn, record, standby, marker, timeline) {
+                    return;
+                }
+                COPY_AFTER
+            }
+        };
+        self.stuck = primary.map(|_| stuck);
+        let stuck_for = self.stuck.map_or(Span::ZERO, |(_, since)| facts.now.since(since));
+        let is_on_earlier_timeline = position.zip(timeline).is_some_and(|(own, its)| own.timeline < its);
+        let is_told =
+            if let Server::Standby(standby) = &facts.local.server { standby.has_diverged } else { None };
+        let has_diverged = is_on_earlier_timeline && is_told.unwrap_or(stuck_for >= REWIND_AFTER);
+        if has_diverged && self.rewound_in != Some(record.epoch) {
+            if turn.act(Action::Rewind) {
+                Mark::CopyRewound.hit();
+                (self.rewound_in, turn.change, turn.step.seen.stage) =
+                    (Some(record.epoch), None, Stage::Rewinding);
+            }
+        } else if stuck_for >= patience
+            && self.copies.is_over(facts.now)
+            && copy_anew(turn, primary, Action::Copy { keeps_old: false })
+        {
+            self.copies.extend(facts.now, COPIES);
+            self.stuck = None;
+        }
+        if facts.local.server == Server::Stopped {
+            turn.start_if_allowed();
+        }
+    }
+}
+
+/// The marker of a complete copy, or `None` if there is nothing to lose.
+fn usable_data(
+    turn: &Turn<'_>,
+    record: &Record,
+    primary_timeline: Option<u32>,
+) -> Result<Option<Marker>, Problem> {
+    let (me, local) = (turn.facts.me, turn.facts.local);
+    match local.data {
+        Data::Damaged if !turn.rules.has(Rule::D5Complete) => Ok(Some(Marker::of(record))),
+        Data::Missing | Data::Damaged => Ok(None),
+        Data::Present { system_id, marker: Some(marker), starts_read_only }
+            if system_id == record.system_id && marker.epoch >= record.epoch_min =>
+        {
+            let was_promoted = !starts_read_only || matches!(local.server, Server::Writable(_));
+            let timeline = local.server.position().map(|position| position.timeline);
+            let is_ahead = timeline.zip(primary_timeline).is_some_and(|(own, its)| own > its);
+            let has_own_data = matches!(&local.server, Server::Standby(standby) if standby.has_own_data);
+            if (was_promoted && marker.primary != me) || is_ahead || has_own_data {
+                Err(Problem::PromotedByHand)
+            } else {
+                Ok(Some(marker))
+            }
+        }
+        Data::Present { .. } | Data::Unknown => Err(Problem::OtherData),
+    }
+}
+
+/// Returns whether the copy receives the primary's log.
+fn follow(
+    turn: &mut Turn<'_>,
+    record: &Record,
+    standby: &Standby,
+    marker: Marker,
+    timeline: Option<u32>,
+) -> bool {
+    let is_following = standby.is_streaming && timeline == Some(standby.position.timeline);
+    turn.step.seen.position = Some(standby.position);
+    (turn.step.seen.stage, turn.step.seen.followed) = (Stage::Waiting, marker.epoch);
+    let is_synced = record.synced.contains(&turn.facts.me) || !turn.rules.has(Rule::D3Synced);
+    let is_whole = !standby.may_have_forgotten && !standby.is_paused;
+    if is_synced && is_whole && !turn.is_below_floor(record) {
+        turn.change = Some(Change::Promote);
+    }
+    if !standby.is_configured {
+        turn.act(Action::Configure);
+    }
+    if standby.has_slots {
+        turn.act(Action::SetSlots { add: BTreeSet::new(), keep: BTreeSet::new() });
+    }
+    if is_following && marker != Marker::of(record) {
+        turn.act(Action::Mark(Marker::of(record)));
+    } else if is_following && is_whole {
+        turn.step.seen.stage = Stage::Following;
+    }
+    is_following
+}
+
+/// Returns whether the copying begins.
+fn copy_anew(turn: &mut Turn<'_>, primary: Option<&DatabaseSeen>, action: Action) -> bool {
+    let Some(primary) = primary else { return false };
+    if primary.platform != turn.facts.local.platform {
+        turn.complain(Problem::Platform(bounded_text(&primary.platform)));
+        return false;
+    }
+    let begins = turn.act(action);
+    if begins {
+        (turn.change, turn.step.seen.stage) = (None, Stage::Copying { percent: 0 });
+    }
+    begins
+}

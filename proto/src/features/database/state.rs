@@ -1,0 +1,186 @@
+//! Applies changes of the databases' records.
+//!
+//! **Invariant.** A change is a request in the signed report of the server that it concerns. A copy replaces a
+//! primary that has not asked for it only if a majority of the voters sign that the primary is silent, or if the
+//! primary signs during an absence that its disk is full.
+
+use super::spec::{DatabaseSpec, Engine};
+use crate::command::Outcome;
+use crate::evidence;
+use crate::features::database::{Change, Record, Takeover};
+use crate::id::{Name, NodeId};
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
+use crate::marks::Mark;
+use crate::reason::{Reason, Refusal};
+use crate::report::Report;
+use crate::roster::{Member, Operator, Standing};
+use crate::rules::Rules;
+use crate::sign::Signed;
+use crate::state::State;
+use alloc::{collections::BTreeSet, vec::Vec};
+
+impl State {
+    /// The primaries that a copy could replace.
+    pub(crate) fn replaceable_primaries(&self) -> impl Iterator<Item = NodeId> {
+        self.databases.values().filter(|record| !record.synced.is_empty()).map(|record| record.primary)
+    }
+
+    /// The servers that should have a copy of a database, and its primary. None of them is isolated.
+    #[must_use]
+    pub fn database_servers(&self, name: &Name) -> BTreeSet<NodeId> {
+        let named =
+            self.named_for(name).filter(|member| !matches!(member.standing, Standing::Probation { .. }));
+        let primary = self.databases.get(name).map(|record| record.primary);
+        let all =
+            primary.into_iter().chain(named.map(|member| member.id).filter(|node| Some(*node) != primary));
+        // A primary that is no longer named comes on top, unless the engine cannot have another copy.
+        let most = match self.site.databases.get(name).map(DatabaseSpec::engine) {
+            Some(Engine::MariaDb) => Engine::MariaDb.servers_max(),
+            Some(Engine::Postgres) | None => usize::MAX,
+        };
+        all.filter(|node| self.members.contains_key(node) && !self.is_isolated(*node)).take(most).collect()
+    }
+
+    /// The servers that should be the primary if they can.
+    #[must_use]
+    pub fn database_candidates(&self, name: &Name) -> BTreeSet<NodeId> {
+        let candidates = self.candidates();
+        self.named_for(name).map(|member| member.id).filter(|node| candidates.contains(node)).collect()
+    }
+
+    /// The server whose database is adopted.
+    #[must_use]
+    pub fn database_origin(&self, name: &Name) -> Option<NodeId> {
+        Some(self.member_named(self.site.databases.get(name)?.on.first()?.as_str())?.id)
+    }
+
+    /// The recorded holder of the endpoint that a database follows.
+    #[must_use]
+    pub fn database_holder(&self, name: &Name) -> Option<NodeId> {
+        let endpoint = self.site.databases.get(name)?.endpoint.as_ref()?;
+        Some(self.plans.get(endpoint)?.seats.first()?.node)
+    }
+
+    /// The record after an entry at `index` with the request of `by`, if that would be accepted.
+    pub(crate) fn database_after(
+        &self,
+        index: u64,
+        name: &Name,
+        by: NodeId,
+        reports: &[&Report],
+    ) -> Option<Record> {
+        let seen_by = |node| reports.iter().find(|report| report.from == node)?.database(name);
+        let seen = seen_by(by)?;
+        let (request, servers) = (seen.request.as_ref()?, self.database_servers(name));
+        let spec = self.site.databases.get(name).filter(|_| servers.contains(&by))?;
+        let Some(record) = self.databases.get(name) else {
+            let Change::Adopt { system_id } = request.change else { return None };
+            return (self.database_origin(name) == Some(by)).then(|| Record::begin(index, by, system_id));
+        };
+        let primary = seen_by(record.primary).filter(|seen| seen.revision == record.revision);
+        let hands_over = primary
+            .and_then(|seen| seen.request.as_ref())
+            .is_some_and(|request| request.change == Change::HandOver);
+        let voters = &self.config.voters;
+        let missing = reports
+            .iter()
+            .filter(|report| voters.contains(&report.from) && self.misses(report, spec, record));
+        let takeover = Takeover {
+            is_due: hands_over
+                || self.is_full_for(record.primary, spec.patience_ms, reports)
+                    && !self.is_full_for(by, 0, reports)
+                || !servers.contains(&record.primary)
+                || 2 * missing.count() > voters.len(),
+            position: seen.position.unwrap_or_default(),
+            confirmed: primary.map(|seen| seen.confirmed).unwrap_or_default(),
+        };
+        let next = record.after(index, by, request, takeover, Rules::SOUND)?;
+        let mut added = next.synced.difference(&record.synced);
+        added.all(|node| servers.contains(node)).then_some(next)
+    }
+
+    pub(crate) fn change_database(
+        &mut self,
+        index: u64,
+        name: &Name,
+        by: NodeId,
+        reports: &[Signed<Report>],
+        unix_ms: u64,
+    ) -> Result<Outcome, Refusal> {
+        let reports = evidence::verified(self, reports);
+        let next = self.database_after(index, name, by, &reports.values().collect::<Vec<_>>());
+        let next = next.ok_or_else(|| Reason::DatabaseChangeUnjustified { database: name.clone() })?;
+        let (is_promotion, node) = (next.epoch == index, self.name_of(by));
+        let line = match self.databases.insert(name.clone(), next).map(|before| before.primary) {
+            None => IncidentText::DatabaseAdopted { node },
+            Some(_) if !is_promotion => return Ok(Outcome::Done),
+            Some(before) if before == by => {
+                Mark::DatabaseResumed.hit();
+                IncidentText::DatabaseResumed { node }
+            }
+            Some(before) => {
+                Mark::DatabaseTakenOver.hit();
+                IncidentText::DatabaseMoved { from: self.name_of(before), to: node }
+            }
+        };
+        self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn allow_replacement(&mut self, name: &Name, node: NodeId) -> Result<Outcome, Refusal> {
+        let servers = self.database_servers(name);
+        let record = self.record_with_copy(name, node)?;
+        record.replace.insert(node);
+        record.replace.retain(|node| servers.contains(node));
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn force_primary(
+        &mut self,
+        index: u64,
+        name: &Name,
+        node: NodeId,
+        by: &Operator,
+        unix_ms: u64,
+    ) -> Result<Outcome, Refusal> {
+        let record = self.record_with_copy(name, node)?;
+        *record = Record::begin(index, node, record.system_id);
+        let line = IncidentText::DatabaseForced { by: by.name.clone(), node: self.name_of(node) };
+        self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
+        Ok(Outcome::Done)
+    }
+
+    /// A recovery may lose the entry that removed a copy from the synchronous ones.
+    pub(crate) fn distrust_copies(&mut self, index: u64) {
+        for record in self.databases.values_mut() {
+            (record.revision, record.nonce, record.synced) = (index, 0, BTreeSet::new());
+        }
+    }
+
+    fn record_with_copy(&mut self, name: &Name, node: NodeId) -> Result<&mut Record, Reason> {
+        if self.databases.contains_key(name) && !self.database_servers(name).contains(&node) {
+            return Err(Reason::NoCopyThere { database: name.clone(), node: self.name_of(node) });
+        }
+        self.databases.get_mut(name).ok_or_else(|| Reason::NoSuchDatabase { database: name.clone() })
+    }
+
+    fn named_for(&self, name: &Name) -> impl Iterator<Item = &Member> {
+        let names = self.site.databases.get(name).into_iter().flat_map(|spec| &spec.on);
+        names.filter_map(|name| self.member_named(name.as_str())).filter(|member| member.role.serves())
+    }
+
+    /// Whether the author of a report has lost the primary. A holder is heard many times in each lease, so its
+    /// silence counts as soon as its endpoint is taken over.
+    fn misses(&self, report: &Report, spec: &DatabaseSpec, record: &Record) -> bool {
+        let taken_over = || {
+            let endpoint = spec.endpoint.as_ref()?;
+            let (plan, (to, epoch)) = (self.plans.get(endpoint)?, report.lease(endpoint)?.promised?);
+            let was_holder = plan.seats.first()?.node == record.primary;
+            (was_holder && to != record.primary && epoch.plan == plan.index).then_some(plan.lease_ms / 2)
+        };
+        let silence_ms_min = taken_over().map_or(spec.patience_ms, |ms| ms.min(spec.patience_ms));
+        report.log.applied >= record.revision
+            && report.reach_of(record.primary).is_some_and(|reach| reach.heard_ms_ago >= silence_ms_min)
+    }
+}

@@ -1,0 +1,96 @@
+//! One step of a keeper: its inputs and its outputs.
+
+use super::local::{Action, Local, Marker};
+use super::record::{Change, Record};
+use super::relay::Access;
+use super::seen::{DatabaseSeen, Problem};
+use super::spec::{Alone, Engine};
+use crate::id::NodeId;
+use crate::rules::{Rule, Rules};
+use crate::time::{Instant, Span};
+use alloc::collections::{BTreeMap, BTreeSet};
+
+/// Everything that a keeper decides on.
+#[derive(Clone, Debug)]
+pub struct Facts<'a> {
+    pub me: NodeId,
+    pub now: Instant,
+    pub engine: Engine,
+    pub alone: Alone,
+    pub patience: Span,
+    /// It may be outdated. It never goes back while one keeper runs.
+    pub record: Option<&'a Record>,
+    /// The servers that should have a copy, and the primary.
+    pub servers: &'a BTreeSet<NodeId>,
+    /// Those of them that are named in `on`, and are not drained.
+    pub in_service: &'a BTreeSet<NodeId>,
+    /// The first server in `on`.
+    pub first: Option<NodeId>,
+    pub voters: usize,
+    /// The holder of the endpoint that the primary follows.
+    pub holder: Option<NodeId>,
+    /// The recent reports of the other servers that this one's relay reaches.
+    pub peers: &'a BTreeMap<NodeId, DatabaseSeen>,
+    pub local: &'a Local,
+}
+
+/// A keeper's decision. Apply `access` first, then publish `seen`, then carry out `action`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Step {
+    pub access: Access,
+    pub seen: DatabaseSeen,
+    pub action: Option<Action>,
+    /// Whether writers are waiting for the next step.
+    pub is_urgent: bool,
+}
+
+/// A step under construction.
+pub(super) struct Turn<'a> {
+    pub(super) facts: &'a Facts<'a>,
+    pub(super) step: Step,
+    pub(super) change: Option<Change>,
+    pub(super) nonce: u64,
+    pub(super) rules: Rules,
+    /// The actions that have failed and must wait, by [`Action::as_str`].
+    pub(super) paused: BTreeSet<&'static str>,
+    /// False if the database was stopped by somebody else on a drained server, as for maintenance, or by a package manager.
+    pub(super) may_start: bool,
+    /// Whether any other server would be a better primary.
+    pub(super) must_leave: bool,
+    /// Whether any action was wanted, even a paused one.
+    pub(super) wants_action: bool,
+}
+
+impl Turn<'_> {
+    /// The first action of a step wins. Returns whether this one did.
+    pub(super) fn act(&mut self, action: Action) -> bool {
+        self.wants_action = true;
+        let wins = self.step.action.is_none() && !self.paused.contains(action.as_str());
+        if wins {
+            self.step.action = Some(action);
+        }
+        wins
+    }
+
+    /// The first problem of a step wins.
+    pub(super) fn complain(&mut self, problem: Problem) {
+        self.step.seen.problem.get_or_insert(problem);
+    }
+
+    pub(super) fn start_if_allowed(&mut self) {
+        if self.may_start {
+            self.act(Action::Start);
+        }
+    }
+
+    pub(super) fn is_below_floor(&self, record: &Record) -> bool {
+        self.facts.local.server.position().is_some_and(|at| at < record.floor)
+            && self.rules.has(Rule::D5Floor)
+    }
+}
+
+impl Marker {
+    pub(super) const fn of(record: &Record) -> Self {
+        Self { epoch: record.epoch, primary: record.primary }
+    }
+}

@@ -1,0 +1,164 @@
+//! One version of a file, and what a server does when it learns of another.
+
+use crate::id::NodeId;
+use crate::limits::DAY_MS;
+use alloc::{collections::BTreeMap, vec::Vec};
+use serde::{Deserialize, Serialize};
+
+/// A server that is away for longer brings back the files that were deleted meanwhile.
+const DELETION_KEPT_MS: u64 = 60 * DAY_MS;
+/// Servers that have ever changed one file.
+const AUTHORS_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The last change by each server, as its Unix time in milliseconds. Unlike a counter, that does not repeat after
+    /// a crash.
+    pub version: Vec<(NodeId, u64)>,
+    /// `None` if the file is deleted.
+    pub content: Option<Content>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content {
+    /// SHA-256.
+    pub hash: [u8; 32],
+    pub bytes: u64,
+    /// The permission bits.
+    pub mode: u16,
+    /// For the copies. It alone is no change.
+    pub modified_unix_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Merge {
+    Ignore,
+    /// The own version wins a conflict. The peer must hear of it again, even if it has before.
+    Repeat,
+    /// Only the index changes.
+    Note(Entry),
+    /// The file is fetched or deleted.
+    Take(Entry),
+    /// The same after the own file has been renamed, because it loses a conflict.
+    TakeBeside(Entry),
+}
+
+impl Entry {
+    /// The entry after this server has found `content` on its disk. `None` if nothing has changed.
+    #[must_use]
+    pub fn changed(
+        before: Option<&Self>,
+        content: Option<Content>,
+        me: NodeId,
+        now_unix_ms: u64,
+    ) -> Option<Self> {
+        let at = before.map_or(0, |before| before.of(me)).saturating_add(1).max(now_unix_ms);
+        let entry = Self { version: Vec::from([(me, at)]), content };
+        (entry.identity() != before.and_then(Self::identity)).then(|| entry.after(before))
+    }
+
+    /// What to do about this entry of a peer.
+    #[must_use]
+    pub fn merge(&self, own: Option<&Self>, now_unix_ms: u64) -> Merge {
+        let next = self.after(own);
+        let Some(own) = own else {
+            return match self.content {
+                Some(_) => Merge::Take(next),
+                None if self.is_expired(now_unix_ms) => Merge::Ignore,
+                None => Merge::Note(next),
+            };
+        };
+        let hash = |entry: &Self| entry.content.map(|content| content.hash);
+        let rank = |entry: &Self| (entry.content.is_some(), entry.latest(), entry.identity());
+        match (own.includes(self), self.includes(own)) {
+            (true, _) if self.identity() == own.identity() => Merge::Ignore,
+            (true, false) => Merge::Ignore,
+            _ if self.identity() == own.identity() => Merge::Note(next),
+            (false, true) => Merge::Take(next),
+            _ if rank(own) > rank(self) => Merge::Repeat,
+            _ if own.content.is_none() || hash(own) == hash(self) => Merge::Take(next),
+            _ => Merge::TakeBeside(next),
+        }
+    }
+
+    /// Whether a peer's entry may be merged. One from the future would win every conflict.
+    #[must_use]
+    pub fn is_plausible(&self, now_unix_ms: u64) -> bool {
+        (1..=AUTHORS_MAX).contains(&self.version.len()) && self.latest() <= now_unix_ms.saturating_add(DAY_MS)
+    }
+
+    /// Whether it is a deletion that may be forgotten.
+    #[must_use]
+    pub fn is_expired(&self, now_unix_ms: u64) -> bool {
+        self.content.is_none() && now_unix_ms.saturating_sub(self.latest()) > DELETION_KEPT_MS
+    }
+
+    /// Its content, in a version that also includes `other`. The authors of long ago give way if there are too many.
+    fn after(&self, other: Option<&Self>) -> Self {
+        let mut all =
+            Vec::from_iter(self.version.iter().chain(other.iter().flat_map(|entry| &entry.version)).copied());
+        all.sort_unstable();
+        let mut version = Vec::from_iter(BTreeMap::from_iter(all));
+        version.sort_by_key(|(_, at)| u64::MAX - at);
+        version.truncate(AUTHORS_MAX);
+        Self { version, content: self.content }
+    }
+
+    fn includes(&self, other: &Self) -> bool {
+        other.version.iter().all(|(node, at)| self.of(*node) >= *at)
+    }
+
+    fn of(&self, node: NodeId) -> u64 {
+        self.version.iter().filter(|(by, _)| *by == node).map(|(_, at)| *at).max().unwrap_or_default()
+    }
+
+    fn latest(&self) -> u64 {
+        self.version.iter().map(|(_, at)| *at).max().unwrap_or_default()
+    }
+
+    fn identity(&self) -> Option<([u8; 32], u16)> {
+        self.content.map(|content| (content.hash, content.mode))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_version_replaces_an_earlier_one_whatever_the_clocks_say() {
+        let first = change(None, 1, Some(1), 900);
+        let second = change(Some(&first), 2, Some(2), 5);
+        assert_eq!(second.merge(Some(&first), 0), Merge::Take(second.clone()));
+        assert_eq!(first.merge(Some(&second), 0), Merge::Ignore);
+    }
+
+    #[test]
+    fn both_sides_of_a_conflict_agree_and_a_change_beats_a_later_deletion() {
+        let base = change(None, 1, Some(1), 10);
+        let [a, b, deleted] = [(1, Some(2), 20), (2, Some(3), 30), (3, None, 40)]
+            .map(|(by, byte, at)| change(Some(&base), by, byte, at));
+        assert!(matches!(
+            (a.merge(Some(&b), 0), b.merge(Some(&a), 0)),
+            (Merge::Repeat, Merge::TakeBeside(_))
+        ));
+        assert!(matches!(
+            (deleted.merge(Some(&a), 0), a.merge(Some(&deleted), 0)),
+            (Merge::Repeat, Merge::Take(_))
+        ));
+        assert!(matches!(change(None, 3, Some(2), 50).merge(Some(&a), 0), Merge::Note(_)), "equal contents");
+    }
+
+    #[test]
+    fn a_version_from_the_future_is_refused_and_an_old_deletion_is_forgotten() {
+        let deleted = change(Some(&change(None, 1, Some(1), 1)), 1, None, 2 * DAY_MS);
+        assert!(!deleted.is_plausible(0) && deleted.is_plausible(DAY_MS));
+        assert_eq!(deleted.merge(None, 99 * DAY_MS), Merge::Ignore);
+    }
+
+    fn change(before: Option<&Entry>, by: u64, byte: Option<u8>, at: u64) -> Entry {
+        let content =
+            byte.map(|byte| Content { hash: [byte; 32], bytes: 1, mode: 0o644, modified_unix_ms: at });
+        Entry::changed(before, content, NodeId(by), at).unwrap()
+    }
+}

@@ -1,0 +1,55 @@
+//! Directories that several servers keep equal: which of two versions of a file stays, and what a server reports.
+//!
+//! Each file has a version vector (Parker et al., "Detection of Mutual Inconsistency in Distributed Systems", 1983).
+//! So no server is special, and nothing has to happen at a takeover or when a server returns.
+//!
+//! **Invariant.** A version replaces only those that its author had. If two servers have changed a file
+//! independently, both contents stay, and a change wins over a deletion.
+
+pub mod brake;
+mod entry;
+pub mod history;
+pub(crate) mod observed;
+mod path;
+pub(crate) mod planner;
+pub mod spec;
+pub mod sqlite;
+mod state;
+
+pub use entry::{Content, Entry, Merge};
+pub use path::{FilePath, RESERVED};
+
+use crate::codec::versions::is_default;
+use crate::id::NodeId;
+use alloc::{collections::BTreeMap, string::String};
+use brake::FilesAnswer;
+use serde::{Deserialize, Serialize};
+
+/// One directory or SQLite database on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilesSeen {
+    pub files: u32,
+    pub bytes: u64,
+    /// Links, devices and SQLite databases, which are not copied.
+    pub skipped: u32,
+    /// Changes of other servers that it knows of, and has yet to copy.
+    pub waiting: u32,
+    /// For each peer that it has ever caught up with: how much older than the last contact that state is.
+    pub behind_ms: BTreeMap<NodeId, u32>,
+    /// What is wrong and what to do. It completes a sentence that begins with the server's name.
+    pub problem: Option<String>,
+    /// Whether it holds a change that looks like a mistake, so that visitors should not get its files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
+    /// The index of the last request that it has carried out, and the result.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub answer: Option<(u64, FilesAnswer)>,
+}
+
+impl FilesSeen {
+    /// Whether it has caught up with each of its peers, of so many servers in all.
+    #[must_use]
+    pub fn has_all(&self, servers: usize) -> bool {
+        self.behind_ms.len() + 1 >= servers
+    }
+}

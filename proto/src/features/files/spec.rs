@@ -1,0 +1,80 @@
+//! The site's directories of files, such as uploads, and its SQLite databases.
+
+use crate::features::forwarding::Serve;
+use crate::id::Name;
+use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX};
+use crate::site::Site;
+use crate::site::values::is_plain_path;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// One directory or SQLite database, which the named servers keep equal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilesSpec {
+    pub on: Vec<Name>,
+    pub path: String,
+    /// A change reaches the other servers within this time, if they keep up.
+    pub every_ms: u32,
+    pub kind: FilesKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FilesKind {
+    /// Each server may write to it.
+    Directory,
+    /// The holder of this endpoint writes to it. The first server in `on` has the database that is adopted.
+    Sqlite { endpoint: Name },
+}
+
+pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+    let Site { files: all, databases, endpoints, .. } = site;
+    if all.len() > DIRECTORIES_MAX {
+        report_error("files".into(), format!("{} directories; at most {DIRECTORIES_MAX}", all.len()));
+    }
+    for (name, spec) in all {
+        if databases.contains_key(name) {
+            report_error(format!("files.{name}"), "a database has this name too; give each its own".into());
+        }
+        let mut report_error = |key: &str, text| report_error(format!("files.{name}.{key}"), text);
+        let distinct = spec.on.iter().collect::<BTreeSet<_>>().len();
+        if distinct != spec.on.len() || !(2..=FILES_SERVERS_MAX).contains(&distinct) {
+            report_error("on", format!("write 2 to {FILES_SERVERS_MAX} different servers"));
+        }
+        if let FilesKind::Sqlite { endpoint } = &spec.kind {
+            match endpoints
+                .get(endpoint)
+                .map(|endpoint| endpoint.forward.as_ref().map(|forward| forward.serve))
+            {
+                None => report_error(
+                    "endpoint",
+                    format!("there is no endpoint {endpoint}; write the name of one"),
+                ),
+                Some(Some(Serve::All)) => report_error(
+                    "endpoint",
+                    format!("SQLite allows one writing server; give {endpoint} serve = \"one\""),
+                ),
+                Some(Some(Serve::One) | None) => {}
+            }
+        }
+        let path_key = if spec.kind == FilesKind::Directory { "path" } else { "sqlite" };
+        if !is_plain_path(&spec.path) {
+            report_error(path_key, "write an absolute path of letters, digits and - _ . @ +".into());
+        }
+        let is_inside = |outer: &FilesSpec| {
+            let rest = spec.path.strip_prefix(&outer.path).filter(|_| is_plain_path(&outer.path));
+            // A directory skips the databases in it.
+            rest.is_some_and(|rest| {
+                rest.is_empty() || rest.starts_with('/') && spec.kind == FilesKind::Directory
+            })
+        };
+        if let Some((other, _)) = all.iter().find(|(other, outer)| *other != name && is_inside(outer)) {
+            report_error(path_key, format!("[files.{other}] covers this path; remove one of them"));
+        }
+        if !FILES_EVERY_MS.contains(&spec.every_ms) {
+            report_error("every", "choose between 1 second and 1 hour".into());
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Which servers share a directory, and operators' requests about it.
+
+use super::spec::FilesKind;
+use crate::command::Outcome;
+use crate::features::files::brake::FilesRequest;
+use crate::id::{Name, NodeId};
+use crate::reason::{Reason, Refusal};
+use crate::state::State;
+use alloc::collections::BTreeSet;
+
+impl State {
+    /// The servers that may read and change a directory.
+    #[must_use]
+    pub fn files_servers(&self, name: &Name) -> BTreeSet<NodeId> {
+        self.site.files.get(name).map(|spec| self.trusted_among(&spec.on)).unwrap_or_default()
+    }
+
+    /// The recorded holder of the endpoint that writes to a SQLite database, and the log index of that record.
+    #[must_use]
+    pub fn files_holder(&self, name: &Name) -> Option<(NodeId, u64)> {
+        let FilesKind::Sqlite { endpoint } = &self.site.files.get(name)?.kind else { return None };
+        let plan = self.plans.get(endpoint)?;
+        Some((plan.seats.first()?.node, plan.index))
+    }
+
+    pub(crate) fn request_files(&mut self, name: Name, request: FilesRequest) -> Result<Outcome, Refusal> {
+        if !self.site.files.contains_key(&name) {
+            return Err(Reason::NoSuchFiles { name }.into());
+        }
+        self.files.insert(name, request);
+        Ok(Outcome::Done)
+    }
+}

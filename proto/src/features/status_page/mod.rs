@@ -1,0 +1,3 @@
+//! The status page that every node serves to visitors.
+
+pub mod spec;

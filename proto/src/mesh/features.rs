@@ -1,0 +1,234 @@
+//! Where the core meets the features: it takes their observations, puts them into reports, and asks them about the data.
+
+use super::{Effect, Mesh};
+use crate::features::absence::observed::OwnDisks;
+use crate::features::access::checks::AccessChecks;
+use crate::features::backup::BackupSeen;
+use crate::features::backup::observed::OwnBackups;
+use crate::features::certificates::observed::OwnCertificates;
+use crate::features::certificates::seen::{CertificateClaim, CertificateSeen};
+use crate::features::configuration::ConfigurationSeen;
+use crate::features::database::observed::OwnDatabases;
+use crate::features::database::{self, DatabasesSeen};
+use crate::features::fence::attempts::Attempts;
+use crate::features::files::FilesSeen;
+use crate::features::files::observed::OwnFiles;
+use crate::features::firewall::FirewallSeen;
+use crate::features::firewall::observed::OwnFirewall;
+use crate::features::forwarding::ForwarderSeen;
+use crate::features::integrity;
+use crate::features::integrity::baseline::IntegritySeen;
+use crate::features::integrity::observed::OwnIntegrity;
+use crate::features::notify::outbox::Outbox;
+use crate::features::rebuild::RebuildSeen;
+use crate::id::{Name, NodeId};
+use crate::report::Report;
+use crate::report::upkeep::UpkeepSeen;
+use crate::time::Instant;
+use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
+
+/// What a feature has seen on this server. It replaces the earlier observation of the same kind and name.
+#[derive(Clone, Debug)]
+pub enum Observation {
+    Backup {
+        name: Name,
+        seen: Box<BackupSeen>,
+    },
+    Certificate {
+        seen: Box<CertificateSeen>,
+        claim: Option<Box<CertificateClaim>>,
+    },
+    /// The installed versions of all configuration files.
+    Configuration(BTreeMap<Name, ConfigurationSeen>),
+    /// All copies of databases, and the relay.
+    Databases(Box<DatabasesSeen>),
+    Files {
+        name: Name,
+        seen: Box<FilesSeen>,
+    },
+    /// `None` if this server has no firewall.
+    Firewall(Option<Box<FirewallSeen>>),
+    /// `None` if no forwarder is needed.
+    Forwarder(Option<Box<ForwarderSeen>>),
+    /// Whether the disk of a database or of the site's files is full.
+    FullDisk(bool),
+    /// How the system files differ from the baseline; `None` if they are not checked.
+    Integrity(Option<Box<IntegritySeen>>),
+    /// The public TCP ports of other programs, each with the name of its program.
+    Listening(Vec<(u16, String)>),
+    /// The servers that a provider has locked, each with the name of that provider.
+    Locked(BTreeMap<NodeId, String>),
+    /// This server's part in a rebuild, if it has one.
+    Rebuild(Option<RebuildSeen>),
+}
+
+/// The features' parts in the core.
+#[derive(Debug, Default)]
+pub(super) struct Features {
+    pub(super) access: AccessChecks,
+    backups: OwnBackups,
+    certificates: OwnCertificates,
+    databases: OwnDatabases,
+    pub(super) disks: OwnDisks,
+    pub(super) fence: Attempts,
+    files: OwnFiles,
+    firewall: OwnFirewall,
+    integrity: OwnIntegrity,
+    pub(super) outbox: Outbox,
+    /// Passed on to the reports unread.
+    upkeep: UpkeepSeen,
+}
+
+/// What the core must do after an observation.
+#[derive(Clone, Copy, Debug)]
+struct Reaction {
+    /// Send a report at once, instead of with the next regular one.
+    reports: bool,
+    /// It may change which server should serve.
+    reconsiders: bool,
+}
+
+impl Reaction {
+    const NONE: Self = Self { reports: false, reconsiders: false };
+    const REPORT: Self = Self { reports: true, reconsiders: false };
+    const RECONSIDER: Self = Self { reports: false, reconsiders: true };
+    const BOTH: Self = Self { reports: true, reconsiders: true };
+}
+
+impl Mesh {
+    pub(super) fn observe(&mut self, now: Instant, observation: Observation, out: &mut Vec<Effect>) {
+        let reaction = self.record_observation(now, observation);
+        if reaction.reports {
+            self.reporter.expedite();
+        }
+        if reaction.reconsiders {
+            self.reconsider_all(now, out);
+        }
+    }
+
+    fn record_observation(&mut self, now: Instant, observation: Observation) -> Reaction {
+        let (context, features) = self.context_and_features();
+        match observation {
+            Observation::Backup { name, seen } => {
+                features.backups.take(context, name, *seen);
+                Reaction::NONE
+            }
+            Observation::Certificate { seen, claim } => {
+                features.certificates.take(context, *seen, claim);
+                Reaction::REPORT
+            }
+            Observation::Configuration(all) => {
+                features.upkeep.configuration = all;
+                Reaction::BOTH
+            }
+            Observation::Databases(seen) => {
+                Reaction { reports: features.databases.take(seen), ..Reaction::NONE }
+            }
+            Observation::Files { name, seen } => {
+                features.files.take(context, name, *seen);
+                Reaction::RECONSIDER
+            }
+            Observation::Firewall(seen) => {
+                features.firewall.take(seen);
+                Reaction::REPORT
+            }
+            Observation::Forwarder(seen) => {
+                self.take_forwarder(seen);
+                Reaction::NONE
+            }
+            Observation::FullDisk(is_full) => {
+                features.disks.set_data_full(now, is_full);
+                Reaction::BOTH
+            }
+            Observation::Integrity(seen) => {
+                features.integrity.take(seen);
+                Reaction::REPORT
+            }
+            Observation::Listening(ports) => {
+                features.access.take_listening(ports);
+                Reaction::NONE
+            }
+            Observation::Locked(servers) => {
+                features.upkeep.locked = servers;
+                Reaction::BOTH
+            }
+            Observation::Rebuild(seen) => {
+                features.upkeep.rebuild = seen;
+                Reaction::BOTH
+            }
+        }
+    }
+
+    /// Adds the observations to a report of this node.
+    pub(super) fn with_observations(&self, now: Instant, report: Report) -> Report {
+        let (context, features) = (self.context(), &self.features);
+        let full_for = features.disks.full_since(&self.state).map(|since| now.since(since));
+        let full_ms = full_for.map(|span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
+        let upkeep = UpkeepSeen { full_ms, ..features.upkeep.clone() };
+        Report {
+            fenced: features.fence.uncommitted_results(),
+            forwarder: self.forwarder_seen(now),
+            certificates: features.certificates.seen(context),
+            certificate_claim: features.certificates.claim(context, report.sequence - 1),
+            databases: features.databases.seen(&self.state.site),
+            backups: features.backups.seen(context),
+            files: features.files.seen(context),
+            firewall: features.firewall.seen(),
+            integrity: features.integrity.seen(),
+            access: features.access.seen(context),
+            upkeep: (upkeep != UpkeepSeen::default()).then(|| Box::new(upkeep)),
+            ..report
+        }
+    }
+
+    /// Features have no timers: they run with each report of this node.
+    pub(super) fn run_features(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let (context, features) = self.context_and_features();
+        database::observed::publish_peers(context, now, out);
+        features.firewall.ban_attackers(context, now, out);
+        features.access.start_due(context, now, out);
+    }
+
+    pub(super) fn show_report_to_features(&self, now: Instant, out: &mut Vec<Effect>) {
+        database::observed::publish_peers(self.context(), now, out);
+    }
+
+    /// An isolated or demoted node runs no attempt to fence another.
+    pub(super) fn show_state_to_features(&mut self, out: &mut Vec<Effect>) {
+        let may_fence = self.trusts(self.me) && !self.sanctions.demoted().contains(&self.me);
+        let (context, features) = self.context_and_features();
+        features.fence.follow(context.state);
+        if may_fence {
+            features.fence.start_assigned(context, out);
+        }
+    }
+
+    /// Whether visitors could not write here, or would miss data.
+    pub(super) fn has_bad_data(&self) -> bool {
+        self.features.disks.full_since(&self.state).is_some()
+            || self.features.files.holds_mistake(self.context())
+    }
+
+    /// Whether this server's data may be of any age.
+    pub(super) fn lacks_data(&self) -> bool {
+        self.features.files.lacks_database(&self.state.site)
+    }
+
+    /// Whether a peer's fresh report shows none of these problems.
+    pub(super) fn reports_good_data(&self, now: Instant, peer: NodeId) -> bool {
+        let is_good = |report: &Report| {
+            report.full_ms().is_none() && self.features.files.are_good_in(self.context(), report)
+        };
+        self.peer_table.fresh_report(now, peer).is_some_and(is_good)
+    }
+
+    /// Whether somebody else may be able to log in to a peer.
+    pub(super) fn has_changed_access(&self, peer: NodeId) -> bool {
+        integrity::observed::grants_access(self.context(), peer)
+            || self.features.access.accepts_wrong_key(peer)
+    }
+
+    pub(super) fn has_changed_alone(&self, peer: NodeId) -> bool {
+        self.features.integrity.has_changed_alone(self.context(), peer)
+    }
+}
