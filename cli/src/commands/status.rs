@@ -58,6 +58,17 @@ mod tests {
     }
 
     #[test]
+    fn a_mesh_is_not_ok_while_its_third_voter_has_no_vote_yet() {
+        let mut answers = sample::healthy();
+        for node in 1..=3 {
+            let voters = &mut sample::status(&mut answers, node).state.config.voters;
+            voters.retain(|voter| voter.0 != 2);
+        }
+        let text = shown(&answers);
+        assert!(text.starts_with("mesh degraded") && text.contains("- b has no vote yet"), "{text}");
+    }
+
+    #[test]
     fn status_without_a_quorum() {
         insta::assert_snapshot!(shown(&sample::silent(&[2, 3])));
     }

@@ -45,6 +45,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
     wrong.extend(mesh.hosts.iter().flat_map(|host| host.problems.clone()));
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
+    wrong.extend(mesh.nodes.iter().filter(|_| mesh.voters < 3).filter_map(awaited_vote));
     wrong.extend(unfinished::missing_files(agreement));
     wrong.extend(unfinished::interim_site(agreement));
     wrong.extend(mesh.services.iter().filter_map(failing));
@@ -187,6 +188,19 @@ fn complaints(node: &Node) -> Vec<String> {
     let waiting = node.waiting.iter().map(|what| format!("{name} has not joined yet: {what}"));
     let faults = node.faults.iter().map(|what| format!("{name} is unhealthy: {what}"));
     waiting.chain(faults).collect()
+}
+
+/// A server that is about to vote, in a mesh with too few voters to lose one.
+fn awaited_vote(node: &Node) -> Option<String> {
+    let is_barred = node.cut_off.is_some() || node.probation_until_unix_ms.is_some();
+    let is_due = matches!(node.role, Some("voter" | "witness")) && node.opinion != "silent" && !is_barred;
+    (is_due && !node.votes).then(|| {
+        format!(
+            "{} has no vote yet, so the site may not survive the loss of a server. It votes once it has been up to date for \
+             `promote_after`, which is 30 s by default.",
+            node.name
+        )
+    })
 }
 
 fn failing(service: &Service) -> Option<String> {
