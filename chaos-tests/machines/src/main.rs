@@ -11,6 +11,7 @@
 //! the host's kernel and clock.
 
 mod enclosure;
+mod guide;
 mod host;
 mod image;
 mod laptop;

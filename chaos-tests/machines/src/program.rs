@@ -1,8 +1,8 @@
 //! The build of stead under test.
 
+use crate::guide::Guide;
 use crate::host::output_of;
 use anyhow::{Context as _, ensure};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -16,9 +16,10 @@ pub(crate) enum Program {
 
 /// The lines of the README's block "Deploy it".
 pub(crate) fn readme_commands() -> anyhow::Result<Vec<String>> {
-    let readme = fs::read_to_string(stead_run::repository().join("README.md"))?;
-    let section = readme.split("\n## ").find(|section| section.starts_with("Deploy it\n"));
-    Ok(stead_tidy::fenced(section.context("README.md has no section \"Deploy it\"")?, "sh"))
+    let mut guide = Guide::open("README.md", "Deploy it")?;
+    let commands = guide.next_block()?;
+    guide.close()?;
+    Ok(commands)
 }
 
 pub(crate) fn is_installation(line: &str) -> bool {

@@ -21,6 +21,7 @@ const ROUTE: &str = r#"
 
 /// Gives the copy of an image its own identity, and the operator access to it.
 const INSTALL: &str = r#"
+    rm -rf --one-file-system "$ROOT"
     cp -a "$IMAGE" "$ROOT"
     cd "$ROOT"
     echo "$NAME" > etc/hostname
@@ -34,7 +35,7 @@ const INSTALL: &str = r#"
     cp "$WORLD/key.pub" root/.ssh/authorized_keys
     cd "$WORLD/laptop"
     cp -p "$WORLD/key" root/.ssh/id_ed25519
-    [ "$N" = 1 ] || echo "10.90.$N.2 $NAME" >> etc/hosts
+    [ "$N" = 1 ] || sed -i -e "\$a 10.90.$N.2 $NAME" -e "/ $NAME\$/d" etc/hosts
     echo "$NAME,10.90.$N.2 $(cat "$ROOT/etc/ssh/ssh_host_ed25519_key.pub")" >> root/.ssh/known_hosts"#;
 
 #[derive(Debug)]
@@ -59,10 +60,12 @@ impl World {
         machine.shell()
     }
 
-    /// A new machine that is still switched off.
+    /// A new machine that is still switched off. It takes the name of an earlier one that has lost power, but not its address.
     pub(crate) fn install(&mut self, name: &'static str, image: &Image) -> anyhow::Result<&mut Machine> {
         let Enclosure { directory, control_group } = &self.enclosure;
-        let machine = Machine::new(name, self.machines.len() + 1, directory.join(name), control_group);
+        let number = self.machines.last().map_or(1, |newest| newest.number + 1);
+        self.machines.retain(|machine| machine.name != name);
+        let machine = Machine::new(name, number, directory.join(name), control_group);
         output_of(machine.script(INSTALL).env("IMAGE", self.images.root(image)).env("WORLD", directory))
             .with_context(|| format!("cannot install {name}"))?;
         self.machines.push(machine);

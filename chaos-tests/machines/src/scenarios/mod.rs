@@ -4,6 +4,7 @@ mod data;
 mod everyday;
 mod mistakes;
 mod readme;
+mod recovery;
 mod stock_kernel;
 
 use crate::image::{Debian, Image, SERVER};
@@ -124,6 +125,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs: &[],
         play: |world| everyday::leave(world, &SHOP),
     },
+    on_trixie(
+        "replace-server",
+        "The guide for replacing a dead server, word for word",
+        WITH_SHOP,
+        recovery::replace_server,
+    ),
+    on_trixie(
+        "all-lost",
+        "The guide for the loss of all servers, word for word",
+        WITH_SHOP,
+        recovery::lose_all_servers,
+    ),
     Scenario {
         name: "late-token",
         about: "The operator deploys without the DNS token, and brings it later",

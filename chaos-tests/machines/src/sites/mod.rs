@@ -2,6 +2,7 @@
 
 use crate::image::{Image, SERVER};
 use crate::laptop::Laptop;
+use crate::machine::Shell;
 use crate::visitor::Visitor;
 use crate::world::World;
 
@@ -64,13 +65,24 @@ impl Site {
     pub(crate) fn boot(&'static self, world: &mut World) -> anyhow::Result<(Laptop, Visitor)> {
         let laptop = Laptop::boot(world)?;
         for name in ["web1", "web2"] {
-            let server = world.add(name, &self.image)?;
-            laptop.shell.run(&format!("scp ca/www.pem ca/www.key {name}:/etc/ssl/"))?;
-            server.run(&[include_str!("nginx.sh"), self.install].concat())?;
+            self.add_server(world, &laptop, name)?;
         }
         world.add("tiny", &SERVER)?;
         let mut visitor = Visitor::start(&laptop, self);
         visitor.check_undisturbed("before stead", "web1")?;
         Ok((laptop, visitor))
+    }
+
+    /// Boots a new machine, and sets this site up on it.
+    pub(crate) fn add_server(
+        &self,
+        world: &mut World,
+        laptop: &Laptop,
+        name: &'static str,
+    ) -> anyhow::Result<Shell> {
+        let server = world.add(name, &self.image)?;
+        laptop.shell.run(&format!("scp ca/www.pem ca/www.key {name}:/etc/ssl/"))?;
+        server.run(&[include_str!("nginx.sh"), self.install].concat())?;
+        Ok(server)
     }
 }
