@@ -145,6 +145,10 @@ impl ProviderApi for Hetzner {
                 let all: Vec<Value> = (0..self.servers.len()).map(|place| self.shown_server(place)).collect();
                 done(200, json!({ "servers": all, "meta": one_page(all.len()) }))
             }
+            // The cut specification lacks these lists, and stead only asks whether they are empty.
+            ("GET", [list @ ("images" | "server_types" | "locations")]) => {
+                done(200, json!({ *list: [{ "name": call.asks("name") }] }))
+            }
             ("POST", ["servers"]) => {
                 let id = self.rentals.create(
                     &mut self.servers,

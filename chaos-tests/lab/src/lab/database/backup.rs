@@ -74,7 +74,12 @@ impl DatabaseLab {
 
     /// With a log, a run starts restic some twenty times. On a busy machine, that takes longer than one wait.
     pub fn until_proven(&mut self) -> anyhow::Result<()> {
-        let is_over = |seen: &BackupSeen| seen.problem.is_some() || seen.proven_unix_ms.is_some();
+        // Until its first copy is made, a run reports that a location is empty.
+        let has_failed = |seen: &BackupSeen| {
+            seen.problem.as_ref().is_some_and(|why| !why.starts_with("has not yet copied"))
+        };
+        let is_over =
+            |seen: &BackupSeen| has_failed(seen) || (seen.problem.is_none() && seen.proven_unix_ms.is_some());
         let mut wait =
             || self.until("the backup is proven", |lab| Ok(Some(lab.backup_seen()?).filter(is_over)));
         let seen = (0..3).find_map(|_| wait().ok()).map_or_else(wait, Ok)?;
