@@ -29,6 +29,7 @@ impl World {
     /// work, nothing moves, visitors find the holder, and the database takes commits.
     pub fn heal(&mut self) {
         self.repair_all();
+        self.restore_host_keys();
         self.until("convicts", |world| match world.hostile() {
             Some(hostile) if !world.is_lost_without(hostile) => {
                 Err(format!("hostile node {hostile} is not isolated"))
@@ -78,6 +79,15 @@ impl World {
                 .then_some(())
                 .ok_or_else(|| format!("no commit is acknowledged: {:?}", world.state.databases))
         });
+    }
+
+    /// Gives each server the host key that the mesh knows, which it may have learnt while that was exchanged. A node that sees two
+    /// wrong keys rightly trusts neither.
+    fn restore_host_keys(&mut self) {
+        for (node, host) in &mut self.hosts {
+            host.faults.exchanged =
+                self.state.host_keys.get(node).is_some_and(|known| *known != host.host_key());
+        }
     }
 
     /// Removes isolated servers permanently.
