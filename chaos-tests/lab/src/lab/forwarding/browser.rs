@@ -73,12 +73,19 @@ pub fn during<const N: usize>(
             let (host, cache, stop) = (&host, &cache, &stop);
             scope.spawn(move || host.run(|| browse(fallback, first, cache, seen, stop)));
         }
-        let done =
-            until_all_are_served(lab).and_then(|()| fault(lab)).and_then(|()| until_all_are_served(lab));
-        stop.store(true, Ordering::Relaxed);
-        done
+        let _stop = StopOnDrop(&stop);
+        until_all_are_served(lab).and_then(|()| fault(lab)).and_then(|()| until_all_are_served(lab))
     })?;
     Ok(seen.map(|seen| *lock(&seen)))
+}
+
+/// Ends the visitors also after a panic, which would otherwise wait for them for ever.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 fn browse(
