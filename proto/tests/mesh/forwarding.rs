@@ -3,12 +3,15 @@
 use crate::isolation::others;
 use crate::restart::shut_down;
 use crate::routing::found_by_name;
-use crate::world::{World, home, key};
+use crate::world::{LEASE_MS, World, home, key, www};
 use stead_proto::features::forwarding::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
+use stead_proto::lease;
 use stead_proto::mesh::{Event, Observation};
+use stead_proto::message::Message;
 use stead_proto::order::Act;
+use stead_proto::plan::Epoch;
 
 /// A mesh whose forwarders are all connected. The holder comes first.
 pub(crate) fn forwarding(serve: Serve) -> (World, [NodeId; 3]) {
@@ -148,4 +151,24 @@ fn a_forwarder_that_stays_unreachable_is_an_incident_until_it_connects() {
     let expected = "n1 cannot forward visitors to n3: open UDP port 7833 between them";
     assert_eq!(line_after(&[NodeId(2)], 5_000).as_deref(), Some(expected));
     assert_eq!(line_after(&all, 3_000), None);
+}
+
+/// Nothing wakes a drained node between the end of its promise and the release, unless its own report is due.
+#[test]
+fn a_promise_that_is_released_after_its_end_names_no_holder_any_more() {
+    for offset_ms in (0..500).step_by(100) {
+        let (mut world, [holder, one, _]) = forwarding(Serve::One);
+        world.order(Act::Drain { node: one, drained: true });
+        world.run_ms(1_000);
+        world.net.mute.insert(holder);
+        world.run_ms(1_800 + offset_ms);
+        assert!(route(&world, one).weights[&holder] > 0);
+        let mesh = world.node(one).mesh.take();
+        world.run_ms(u64::from(LEASE_MS) + 60);
+        world.node(one).mesh = mesh;
+        let release = lease::Message::Release { epoch: Epoch { plan: u64::MAX, rank: 0 }, next: None };
+        let bytes = Message::Lease(www(), release).encode().unwrap();
+        world.handle(one, Event::Datagram { from: holder, bytes });
+        assert_eq!(route(&world, one).weights[&holder], 0);
+    }
 }

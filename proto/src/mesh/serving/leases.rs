@@ -207,7 +207,10 @@ impl Mesh {
         let Some(lease) = self.leases.all.get_mut(name) else { return };
         let mut outputs = Vec::new();
         let before = (lease.highest(), lease.holding().is_some());
-        let epochs = |lease: &Lease| (promised(lease, now), lease.holding().map(|(epoch, _)| epoch));
+        // A promise that has ended counts too: once it is dropped, no timeout tells the forwarding of its end.
+        let epochs = |lease: &Lease| {
+            (promised(lease, now), lease.promise().is_some(), lease.holding().map(|(epoch, _)| epoch))
+        };
         let epochs_before = epochs(lease);
         act(lease, &view, &mut outputs);
         if epochs_before != epochs(lease) {
