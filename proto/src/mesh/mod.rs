@@ -196,7 +196,7 @@ impl Mesh {
 
     /// Handles one event and appends the resulting effects to `out`.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        self.detect_stall(now.at);
+        self.detect_stall(now.at, out);
         // Enforce isolations first: the event may come from an isolated node, or this node may be isolated.
         self.enforce_isolations(now.at, out);
         if !event.is_routine() {
@@ -317,6 +317,9 @@ impl Mesh {
             return;
         }
         self.hear(now.at, from, out);
+        if !matches!(message, Message::Recall | Message::Recalled(_)) {
+            self.joining.hear_joined(now.at, from);
+        }
         if matches!(message, Message::Lease(..)) {
             self.findings.missing_reports.record_activity(now.at, from);
         }
@@ -391,11 +394,13 @@ impl Mesh {
 
     /// Reports a stall if the core is called long after its deadline, as when the process was stopped or
     /// starved.
-    fn detect_stall(&mut self, now: Instant) {
+    fn detect_stall(&mut self, now: Instant, out: &mut Vec<Effect>) {
         // Nothing depends on timing before the rollback check has passed, and startup may be slow.
         if self.joining.is_running() && now.since(self.deadline()) >= STALL_MIN {
             self.health.record_stall(now);
             self.reporter.expedite();
+            // The event may have waited as long as this agent, so it is no sign that peers still accept this machine.
+            self.withdraw_if_alone(now, out);
         }
     }
 

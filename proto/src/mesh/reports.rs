@@ -188,6 +188,7 @@ impl Mesh {
             return;
         }
         self.hear(now, from, out);
+        self.joining.hear_joined(now, from);
         if self.peer_addresses.of(from) != at {
             self.forwarding.expedite();
         }

@@ -2,6 +2,7 @@
 
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
+use stead_proto::message::Message;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;
 
@@ -117,4 +118,27 @@ fn in_two_voter_mode_the_holder_stays_joined_without_its_peer() {
     world.run_ms(60_000);
     assert!(joined(&world, holder));
     assert_eq!(world.holders(), [holder]);
+}
+
+#[test]
+fn the_copy_of_a_peer_that_waits_to_join_keeps_no_node_from_withdrawing() {
+    let (mut world, holder) = settled(3);
+    let alone = others(&world, holder)[0];
+    world.isolate(alone, true);
+    for _ in 0..35 {
+        world.handle(alone, Event::Datagram { from: holder, bytes: Message::Recall.encode().unwrap() });
+        world.run_ms(200);
+    }
+    assert!(!joined(&world, alone));
+}
+
+#[test]
+fn an_agent_that_stood_still_withdraws_before_it_reads_what_has_waited() {
+    let (mut world, holder) = settled(3);
+    let frozen = others(&world, holder)[0];
+    let mesh = world.node(frozen).mesh.take();
+    world.run_ms(12_000);
+    world.node(frozen).mesh = mesh;
+    world.handle(frozen, Event::Datagram { from: holder, bytes: Message::Challenge.encode().unwrap() });
+    assert!(!joined(&world, frozen));
 }

@@ -34,7 +34,10 @@ use crate::report::{Report, VerifiedReport};
 use crate::rules::Rule;
 use crate::state::State;
 use crate::time::{Instant, Span};
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 /// After this wait, the status also explains what to do if the voters were replaced.
 const LONG_WAIT: Span = Span::from_ms(60_000);
@@ -66,6 +69,8 @@ pub(crate) struct Joining {
     known: (u64, u64),
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
+    /// When each peer last sent something that only a joined node sends. A copy that waits to join is no sign of a majority.
+    heard_joined: BTreeMap<NodeId, Instant>,
     memories: Memories,
     recent_states: RecentStates,
 }
@@ -77,6 +82,7 @@ impl Joining {
             phase: Phase::CheckingRollback { check, ask_at: now },
             known: start.own.durable,
             in_touch: now,
+            heard_joined: BTreeMap::new(),
             memories: start.memories.clone(),
             recent_states: RecentStates::from(&start.state),
         }
@@ -102,6 +108,10 @@ impl Joining {
         self.recent_states.follow(state);
     }
 
+    pub(crate) fn hear_joined(&mut self, now: Instant, peer: NodeId) {
+        self.heard_joined.insert(peer, now);
+    }
+
     /// Remembers how far a peer has got.
     pub(crate) fn take_report(&mut self, report: &Report, out: &mut Vec<Effect>) {
         if self.memories.saw(report, &self.recent_states) {
@@ -111,6 +121,7 @@ impl Joining {
 
     pub(crate) fn keep_only(&mut self, trusted: &BTreeSet<NodeId>) {
         self.memories.retain(|node| trusted.contains(&node));
+        self.heard_joined.retain(|node, _| trusted.contains(node));
     }
 }
 
@@ -146,7 +157,9 @@ impl Mesh {
     /// node. Without them it can decide nothing anyway.
     pub(crate) fn withdraw_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let voters = &self.state.config.voters;
-        let heard = voters.iter().filter(|voter| **voter == self.me || self.hears(now, **voter)).count();
+        let hears =
+            |voter: &NodeId| self.joining.heard_joined.get(voter).is_some_and(|at| now.since(*at) < PATIENCE);
+        let heard = voters.iter().filter(|voter| **voter == self.me || hears(voter)).count();
         let may_go_on = self.state.config.may_hold_alone(self.me)
             || voters.len() - heard < one_of_each_majority(self.me, voters)
             || !(Rule::RollbackCheck.holds() && Rule::Copy.holds());
