@@ -12,6 +12,9 @@ use stead_proto::admin::{
 };
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Inbound, Level};
+use stead_proto::features::pages::look::{Content, Look};
+use stead_proto::features::pages::problem::Problem;
+use stead_proto::features::pages::{PageSeen, PagesSeen};
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, ThrottleState, TrafficSeen};
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
@@ -85,6 +88,32 @@ pub(crate) fn holding_page() -> Answers {
         status.endpoints[0].ready = false;
     }
     status(&mut answers, 1).endpoints[0].holding_page = true;
+    answers
+}
+
+/// Node b shows another front page than the holder, and has no TLS.
+pub(crate) fn wrong_standby() -> Answers {
+    let page = |url: &str, title: &str, problem: Option<Problem>| {
+        let content = Content {
+            status: 200,
+            media_type: "text/html".into(),
+            title: Some(title.into()),
+            bytes: Some(615),
+        };
+        let look = Look { content: Some(content), ..Look::default() };
+        PageSeen { url: url.into(), fetches: 9, look: Some(look), problem, problem_ms: 42_000 }
+    };
+    let other_title = Problem::OtherTitle("Welcome\x1b[2J".into(), "Blog".into());
+    let on_a = vec![page("https://192.0.2.10/", "Blog", None), page("http://192.0.2.10/", "Blog", None)];
+    let on_b = vec![
+        page("https://192.0.2.10/", "Blog", Some(Problem::Refused)),
+        page("http://192.0.2.10/", "Welcome\x1b[2J", Some(other_title)),
+    ];
+    let mut answers = healthy();
+    for (id, pages) in [(1, on_a), (2, on_b)] {
+        status(&mut answers, id).own.pages =
+            [(name("www"), PagesSeen { pages, ..PagesSeen::default() })].into();
+    }
     answers
 }
 
@@ -315,6 +344,7 @@ fn report(id: u64) -> Report {
         integrity: None,
         access: None,
         upkeep: None,
+        pages: BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -26,6 +26,8 @@ tests:
       - { series: 'stead_endpoint_ready{node="a",endpoint="www",job="node"}', values: "1x60" }
       - { series: 'stead_service_healthy{node="b",service="web",job="stead"}', values: "0x60" }
       - { series: 'stead_service_healthy{node="b",service="web",job="node"}', values: "0x60" }
+      - { series: 'stead_page_ok{node="b",endpoint="www",url="http://a/",job="stead"}', values: "0x60" }
+      - { series: 'stead_page_ok{node="b",endpoint="www",url="http://a/",job="node"}', values: "0x60" }
       - { series: 'stead_node_unwell{node="b",reason="disk full",job="stead"}', values: "1x60" }
       - { series: 'stead_node_unwell{node="b",reason="disk full",job="node"}', values: "1x60" }
       - { series: 'stead_flood_out{node="b",job="stead"}', values: "1x60" }
@@ -46,6 +48,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="SteadNoSuccessor"}', value: 1 }
           - { labels: '{alertname="SteadServiceDown"}', value: 1 }
+          - { labels: '{alertname="SteadPageWrong"}', value: 1 }
           - { labels: '{alertname="SteadNodeUnwell"}', value: 1 }
           - { labels: '{alertname="SteadFloodOut"}', value: 1 }
           - { labels: '{alertname="SteadFloodIn"}', value: 1 }

@@ -67,6 +67,13 @@ groups:
         annotations:
           summary: "{{ $labels.service }} fails its health check on {{ $labels.node }}"
           description: "Run `stead services` to see why."
+      - alert: SteadPageWrong
+        expr: min by (url, node) (stead_page_ok) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.url }} fails or differs on {{ $labels.node }}"
+          description: "Run `stead status` to see how."
       - alert: SteadNodeUnwell
         expr: max by (node, reason) (stead_node_unwell) == 1
         for: 1m

@@ -7,6 +7,7 @@ use stead_proto::command::Command;
 use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::Notification;
+use stead_proto::features::pages::fetch::Fetch;
 use stead_proto::history::HistorySample;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::Swap;
@@ -46,6 +47,7 @@ pub trait Surroundings {
     fn notify(&mut self, node: NodeId, notification: Notification);
     fn swap(&mut self, node: NodeId, swap: Swap);
     fn check_access(&mut self, _node: NodeId, _check: AccessCheck) {}
+    fn fetch_page(&mut self, _node: NodeId, _fetch: Fetch) {}
     fn append_history(&mut self, _node: NodeId, _sample: &HistorySample) {}
 }
 
@@ -102,6 +104,7 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
         Task::Rejoin(beyond) => world.rejoin(node, beyond),
         Task::Check(check) => world.check(node, check),
         Task::CheckAccess(check) => world.check_access(node, check),
+        Task::FetchPage(fetch) => world.fetch_page(node, *fetch),
         Task::Fence(order) => world.fence(node, order),
         Task::Notify(notification) => world.notify(node, *notification),
         Task::Swap { swap, .. } => world.swap(node, swap),

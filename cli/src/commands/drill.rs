@@ -9,7 +9,7 @@ use super::shared::session::{Interruption, Session, ms};
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
-use crate::features::database;
+use crate::features::{database, pages};
 use crate::json::{Document, Health};
 use crate::output::note;
 use crate::visits::OutageProbe;
@@ -36,6 +36,7 @@ const RESOLVE_EVERY: Duration = Duration::from_millis(200);
 const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a database may take to follow, and to have a synchronous copy again.
 const PROTECTED_WITHIN: Duration = Duration::from_secs(120);
+const WRONG_PAGE: &str = "a page was wrong";
 
 /// Test failover for real: move an endpoint away and back
 ///
@@ -45,10 +46,11 @@ const PROTECTED_WITHIN: Duration = Duration::from_secs(120);
 It moves the endpoint to the next server for a moment, and then back. Meanwhile it connects to the site every 20 ms from this
 machine, and reports how long visitors waited. An incident records the result. If the mesh has a problem, if the endpoint is being
 moved already, or if it could not return, the command is refused and moves nothing. Ctrl-C ends it early, and moves the endpoint back
-first. A database that follows the endpoint must move too, and be protected again each time; that ends its sessions.
+first. A database that follows the endpoint must move too, and be protected again each time; that ends its sessions. The site's
+pages must work on the other server as they did before.
 
-Exit codes: 0 if the endpoint moved there and back; 3 if that took too long, or visitors waited longer than --within; 1 if it was
-refused. So you can run it regularly, with cron for example:
+Exit codes: 0 if the endpoint moved there and back; 3 if that took too long, a page was wrong, or visitors waited longer than
+--within; 1 if it was refused. So you can run it regularly, with cron for example:
 
   MAILTO=me@example.org
   30 4 * * 1  stead drill www --within 1s --context /etc/stead/operator/mesh.toml > /dev/null
@@ -97,7 +99,11 @@ struct Drill {
     databases: Vec<String>,
     /// Whether each of them was protected again on both servers.
     databases_followed: bool,
-    /// Whether both moves succeeded within the time limit.
+    /// How many pages were fetched on `to`.
+    pages: usize,
+    /// What was wrong with one of them.
+    page_problem: Option<String>,
+    /// Whether both moves succeeded within the time limit, and the pages worked.
     passed: bool,
     /// Whether a signal ended the drill early. The endpoint is still moved back.
     interrupted: bool,
@@ -111,8 +117,11 @@ impl Document for Drill {
 
 pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
     session.submitter()?;
+    pages::wait_until_checked(session).await;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
     let DrillPlan { from, to, at, domain, routed, databases } = plan(&Agreement::of(&answers), endpoint)?;
+    let pages_on = |node| pages::drill::seen_on(&Agreement::of(&answers), endpoint, node);
+    let (pages_before, mut page_problem) = (pages_on(from.0), None);
     let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
     let (visits, cached_visits) = match (at, &domain) {
         (Some(at), _) => (OutageProbe::begin(at).await, None),
@@ -135,8 +144,18 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         there_ms = is_served_within(session, endpoint, to.0, within).await.then(|| ms(begun.elapsed()));
         if there_ms.is_some() {
             databases_followed = are_protected_on(session, &databases, &to.1).await;
+            let arrived = Instant::now();
+            if let Some((before, as_standby)) = pages_before.as_ref().zip(pages_on(to.0)) {
+                page_problem =
+                    pages::drill::problem_after_move(session, endpoint, to.0, before, as_standby).await;
+            }
             let what = format!("{} serves {endpoint} for a while", to.1);
-            progress::during(&what, tokio::time::sleep(args.stay)).await;
+            let stay = if page_problem.is_some() {
+                Duration::ZERO
+            } else {
+                args.stay.saturating_sub(arrived.elapsed())
+            };
+            progress::during(&what, tokio::time::sleep(stay)).await;
         }
     };
     let interrupted = tokio::select! {
@@ -180,10 +199,13 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         unserved_ms: super::report::unserved_ms(session, &answers, endpoint, begun_unix_ms).await,
         databases_followed: databases_followed || databases.is_empty(),
         databases,
+        pages: pages_before.map_or(0, |seen| seen.pages.len()),
         passed: databases_followed
+            && page_problem.is_none()
             && there_ms.is_some()
             && back_ms.is_some()
             && longest <= args.within.or(longest),
+        page_problem,
         interrupted,
         incident: incident(&answers, endpoint),
     };
@@ -276,6 +298,9 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         let why = shown.advice.first().cloned().unwrap_or_else(|| "`stead status` shows why".into());
         return Err(refused(format!("cannot run a drill while the mesh is unhealthy: {why}")));
     }
+    if let Some(problem) = pages::drill::known_problem(agreement, endpoint) {
+        return Err(refused(format!("cannot run a drill while a page is wrong: {problem}")));
+    }
     let holding = agreement.holding(endpoint);
     let holder = holding.holder.filter(|_| holding.agreed).and_then(|holder| state.members.get(&holder));
     let holder = holder
@@ -309,12 +334,13 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     })
 }
 
-/// This text is also stored in the incident.
-/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways.
+/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways, and the pages
+/// worked.
 pub(super) fn has_worked(result: &str) -> bool {
-    result.contains(", and back in ") && !result.contains("did not follow")
+    result.contains(", and back in ") && !result.contains("did not follow") && !result.contains(WRONG_PAGE)
 }
 
+/// This text is also stored in the incident.
 fn render(drill: &Drill) -> String {
     let Drill { endpoint, from, to, there_ms, back_ms, visitors_waited_ms, unserved_ms, .. } = drill;
     let mut text = match (there_ms, back_ms) {
@@ -329,6 +355,9 @@ fn render(drill: &Drill) -> String {
     };
     if drill.routed {
         text.push_str(", until new visitors reached the server");
+    }
+    if let Some(problem) = &drill.page_problem {
+        text.push_str(&format!("; {WRONG_PAGE} on {to}: {problem}"));
     }
     match (drill.databases.join(", "), drill.databases_followed) {
         (names, _) if names.is_empty() => {}

@@ -122,6 +122,7 @@ mod tests {
         );
         a.own.files.insert(sample::name("uploads"), stead_proto::features::files::FilesSeen::default());
         (a.own.firewall, a.own.integrity) = (Some(Box::default()), Some(Box::default()));
+        a.own.pages = sample::status(&mut sample::wrong_standby(), 1).own.pages.clone();
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));

@@ -5,6 +5,8 @@ use super::shared::lookup::{no_such_endpoint, no_such_node};
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use crate::features::pages::view::describe;
+use crate::output::note;
 use crate::view;
 use clap::Args;
 use stead_proto::id::Name;
@@ -38,7 +40,18 @@ pub(super) async fn run(session: &Session, args: &MoveArgs) -> Result<Exit, Fail
         let (state, _) = state(&agreement)?;
         let spec = state.site.endpoints.get(endpoint).ok_or_else(|| no_such_endpoint(state, endpoint))?;
         let member = state.member_named(to.as_str()).ok_or_else(|| no_such_node(state, to))?;
-        let unfit = view::unfit(&agreement, member, spec);
+        let mut unfit = view::unfit(&agreement, member, spec);
+        match agreement.report_of(member.id).and_then(|(_, report)| report.pages.get(endpoint)?.obstacle()) {
+            Some((page, problem)) if problem.is_failure() && page.look.is_some() => {
+                unfit.push(format!("reports that {}", describe(page, problem)));
+            }
+            // The operator may have put a new release there first.
+            Some((page, problem)) => note(&format!(
+                "stead: on {to}, {}. Its pages now count as the site's.",
+                describe(page, problem)
+            )),
+            None => {}
+        }
         if !unfit.is_empty() {
             return Err(Failure::Failed(format!(
                 "{to} cannot serve {endpoint} now: it {}. Nothing was changed.",

@@ -89,6 +89,11 @@ mod tests {
     }
 
     #[test]
+    fn status_with_a_standby_that_has_other_pages() {
+        insta::assert_snapshot!(shown(&sample::wrong_standby()));
+    }
+
+    #[test]
     fn status_with_floods_in_and_out() {
         insta::assert_snapshot!(shown(&sample::flooded()));
     }

@@ -100,6 +100,8 @@ struct Served {
     by: Option<String>,
     /// Whether its services are healthy; if not, visitors get the holding page.
     ready: bool,
+    /// Whether its pages fail, or are not the site's.
+    bad_pages: bool,
 }
 
 pub(super) async fn run(session: &Session, args: &WhatIfArgs) -> Result<Exit, Failure> {
@@ -157,6 +159,7 @@ fn availability(names: &State, outlook: &Prediction) -> Availability {
         endpoint: endpoint.to_string(),
         by: server.map(|server| names.name_of(server.node)),
         ready: server.is_some_and(|server| server.ready),
+        bad_pages: server.is_some_and(|server| server.has_bad_pages),
     };
     Availability {
         voters: outlook.voters.len(),
@@ -188,9 +191,12 @@ fn sentences(prediction: &WhatIf) -> Vec<String> {
             then.present, then.voters
         )
     });
-    for Served { endpoint, by, ready } in &then.endpoints {
+    for Served { endpoint, by, ready, bad_pages } in &then.endpoints {
         said.push(match (by, ready) {
             (None, _) => format!("No server would serve {endpoint}."),
+            (Some(node), true) if *bad_pages => {
+                format!("{node} would serve {endpoint} with errors or wrong pages: see `stead status`.")
+            }
             (Some(node), true) => format!("{node} would serve {endpoint}."),
             (Some(node), false) => {
                 format!(
@@ -280,6 +286,7 @@ fn yes(so: bool) -> String {
 fn server(served: &Served) -> String {
     match (&served.by, served.ready) {
         (None, _) => "none".into(),
+        (Some(node), true) if served.bad_pages => format!("{node} (wrong pages)"),
         (Some(node), true) => node.clone(),
         (Some(node), false) => format!("{node} (error page)"),
     }

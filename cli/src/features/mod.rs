@@ -9,6 +9,7 @@
 //!
 //! **Invariant.** A feature imports another only as ARCHITECTURE.md lists it.
 
+pub(crate) mod absence;
 pub(crate) mod abuse;
 pub(crate) mod access;
 pub(crate) mod backup;
@@ -21,5 +22,6 @@ pub(crate) mod firewall;
 pub(crate) mod forwarding;
 pub(crate) mod integrity;
 pub(crate) mod notify;
+pub(crate) mod pages;
 pub(crate) mod rebuild;
 pub(crate) mod status_page;

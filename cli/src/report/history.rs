@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::history::{Bucket, NodeSeen, Series};
 use stead_proto::id::{Name, NodeId};
 
-/// An observer counts for an interval only if it covered at least this share of the longest coverage.
+/// A sample covers about a second, and falls into one interval.
+const SAMPLE_MS_MAX: u64 = 1_500;
+/// An observer counts for the silence of nodes only if it covered at least this share of the longest coverage.
 const COVERAGE_PERCENT_MIN: u64 = 90;
 
 pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -> String) -> ReportTimeline {
@@ -40,8 +42,11 @@ fn together(
     let witnesses: Vec<_> = all.iter().filter(there).collect();
     let endpoints: BTreeSet<&Name> = all.iter().flat_map(|(_, stretch)| stretch.unserved_ms.keys()).collect();
     let least = |endpoint: &Name| {
-        let told = witnesses.iter().map(|(_, stretch)| stretch.unserved_ms.get(endpoint).copied());
-        u64::from(told.map(Option::unwrap_or_default).min().unwrap_or_default()).min(span_ms)
+        let recorded =
+            |stretch: &Bucket| u64::from(stretch.unserved_ms.get(endpoint).copied().unwrap_or_default());
+        // An observer may have missed an outage while it did not run, above all that of its own loss.
+        let at_most = |(_, stretch): &(NodeId, &Bucket)| recorded(stretch) + unseen_ms(longest, stretch);
+        all.iter().map(at_most).min().unwrap_or_default().min(span_ms)
     };
     let unserved = endpoints.into_iter().map(|name| Unserved { endpoint: name.to_string(), ms: least(name) });
     let nodes: BTreeSet<NodeId> = all.iter().flat_map(|(_, stretch)| stretch.nodes.keys().copied()).collect();
@@ -65,6 +70,13 @@ fn together(
         nodes: nodes.into_iter().map(node).collect(),
         unserved: unserved.filter(|unserved| unserved.ms > 0).collect(),
     }
+}
+
+/// For how long an observer did not run, if that is more than the rounding of its samples.
+fn unseen_ms(longest_ms: u64, stretch: &Bucket) -> u64 {
+    Some(longest_ms.saturating_sub(stretch.seen_ms.into()))
+        .filter(|ms| *ms > SAMPLE_MS_MAX)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -103,6 +115,12 @@ mod tests {
         assert_eq!(merged.unserved, [Unserved { endpoint: "www".into(), ms: 380 }]);
         let silent: Vec<u64> = merged.nodes.iter().map(|node| node.silent_ms).collect();
         assert_eq!(silent, [0, 0, 9_000], "a node's record of itself is ignored");
+    }
+
+    #[test]
+    fn a_holder_that_rebooted_does_not_hide_its_own_outage() {
+        let merged = merged(&[(1, stretch(1_800_000, &[], 4_000)), (2, stretch(1_770_000, &[], 0))]);
+        assert_eq!(merged.unserved[0].ms, 4_000);
     }
 
     #[test]

@@ -17,9 +17,9 @@ pub(crate) use markdown::markdown;
 pub(crate) use page::page;
 pub(crate) use summary::account;
 
-/// Agents see only each other, so their figure can be below that of a visitor.
-const DOWNTIME_MEANS: &str = "Downtime is the time in which no server served the endpoint. Visitors can also fail \
-    while a health check has not yet noticed a fault, while a database has no primary, or while they use an old DNS answer.";
+/// Agents see the site from inside, so their figure can be below that of a visitor.
+const DOWNTIME_MEANS: &str = "Downtime is the time in which no server served the endpoint, or its services or main page failed there. \
+    Visitors can also fail while answers are slow, or while they use an old DNS answer.";
 
 /// The time range of a report, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

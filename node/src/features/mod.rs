@@ -20,6 +20,7 @@ pub mod forwarding;
 pub(crate) mod integrity;
 pub(crate) mod locks;
 pub mod notify;
+pub(crate) mod pages;
 pub(crate) mod rebuild;
 pub(crate) mod secret_files;
 pub mod status_page;
@@ -84,6 +85,7 @@ pub(crate) fn start(
     );
     tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
     tasks.spawn(locks::run(context.clone()));
+    tasks.spawn(notify::heartbeat::run(context.clone()));
     tasks.spawn(rebuild::run(context.clone(), identity.clone()));
     tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));
     tasks.spawn(status_page::run(context.clone(), links.tls_keys.clone()));

@@ -39,7 +39,7 @@ impl EndpointPorts {
 
 /// Where an application is.
 #[derive(Debug)]
-pub(super) enum Found<T> {
+pub(crate) enum Found<T> {
     /// Reachable: the result of dialling, and the address.
     Answers(T, SocketAddr),
     /// Listens on an address that another server holds, so it can be probed only after a takeover.
@@ -52,7 +52,7 @@ pub(super) enum Found<T> {
 ///
 /// # Errors
 /// `ConnectionRefused` if the port has no listener; otherwise the dial error.
-pub(super) async fn find<T>(
+pub(crate) async fn find<T>(
     port: u16,
     fronts: &EndpointPorts,
     dial: impl AsyncFn(SocketAddr, Option<IpAddr>) -> io::Result<T>,

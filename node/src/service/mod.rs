@@ -13,7 +13,7 @@
 pub(crate) mod dial;
 mod dry_run;
 pub(crate) mod exec;
-mod find_listener;
+pub(crate) mod find_listener;
 pub(crate) mod http;
 mod output;
 mod passive_check;

@@ -1,6 +1,6 @@
-//! TLS for health checks of local applications, without certificate verification.
+//! TLS for checks of the site's own applications, without certificate verification.
 //!
-//! **Invariant.** Only used locally, where the listener is known, and never for secrets.
+//! **Invariant.** Only used where the listener is known, and never for secrets.
 
 use std::io;
 use std::sync::{Arc, LazyLock};

@@ -24,5 +24,6 @@ pub mod forwarding;
 pub mod integrity;
 pub mod locks;
 pub mod notify;
+pub mod pages;
 pub mod rebuild;
 pub mod status_page;

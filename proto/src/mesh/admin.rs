@@ -187,6 +187,16 @@ pub struct Status {
     pub vendor: String,
 }
 
+impl Status {
+    /// The node's own report, and those of the peers that it hears.
+    #[must_use]
+    pub fn fresh_reports(&self) -> Vec<&Report> {
+        let of_peers = self.peers.iter().filter_map(|peer| peer.report.as_ref());
+        let fresh = of_peers.filter(|(age_ms, _)| *age_ms < crate::limits::PATIENCE.as_ms());
+        fresh.map(|(_, report)| report).chain([&self.own]).collect()
+    }
+}
+
 /// The open accusations against one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaseSeen {

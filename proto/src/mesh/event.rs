@@ -10,6 +10,7 @@ use crate::features::fence::FenceOrder;
 use crate::features::firewall::bans::Bans;
 use crate::features::forwarding::Forwarding;
 use crate::features::notify::{Notification, Undelivered};
+use crate::features::pages::fetch::Fetch;
 use crate::flood::monitor::TrafficSeen;
 use crate::history::HistorySample;
 use crate::id::{Name, NodeId};
@@ -252,6 +253,8 @@ pub enum Task {
     Ban(Bans),
     /// Log in to another server, or connect to its ports. The result is [`Event::AccessChecked`].
     CheckAccess(AccessCheck),
+    /// Fetch a page of the site. The result is [`Observation::Page`].
+    FetchPage(Box<Fetch>),
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ballot in the DNS record for `host`. The result is [`Event::Swapped`].

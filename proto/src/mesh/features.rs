@@ -20,6 +20,8 @@ use crate::features::integrity;
 use crate::features::integrity::baseline::IntegritySeen;
 use crate::features::integrity::observed::OwnIntegrity;
 use crate::features::notify::outbox::Outbox;
+use crate::features::pages::fetch::Fetched;
+use crate::features::pages::observed::OwnPages;
 use crate::features::rebuild::RebuildSeen;
 use crate::id::{Name, NodeId};
 use crate::report::Report;
@@ -58,6 +60,10 @@ pub enum Observation {
     Listening(Vec<(u16, String)>),
     /// The servers that a provider has locked, each with the name of that provider.
     Locked(BTreeMap<NodeId, String>),
+    /// A [`super::Task::FetchPage`] has finished.
+    Page(Box<Fetched>),
+    /// Why the last ping of each outside monitor has failed, if it has; empty unless this server sends them.
+    Pings(BTreeMap<Name, Option<String>>),
     /// This server's part in a rebuild, if it has one.
     Rebuild(Option<RebuildSeen>),
 }
@@ -75,6 +81,7 @@ pub(super) struct Features {
     firewall: OwnFirewall,
     integrity: OwnIntegrity,
     pub(super) outbox: Outbox,
+    pub(super) pages: OwnPages,
     /// Passed on to the reports unread.
     upkeep: UpkeepSeen,
 }
@@ -152,6 +159,14 @@ impl Mesh {
                 features.upkeep.locked = servers;
                 Reaction::BOTH
             }
+            Observation::Page(fetched) => {
+                features.pages.take(now, *fetched);
+                Reaction::NONE
+            }
+            Observation::Pings(all) => {
+                features.upkeep.pings = all;
+                Reaction::NONE
+            }
             Observation::Rebuild(seen) => {
                 features.upkeep.rebuild = seen;
                 Reaction::BOTH
@@ -177,6 +192,7 @@ impl Mesh {
             integrity: features.integrity.seen(),
             access: features.access.seen(context),
             upkeep: (upkeep != UpkeepSeen::default()).then(|| Box::new(upkeep)),
+            pages: features.pages.seen(now),
             ..report
         }
     }
@@ -187,6 +203,16 @@ impl Mesh {
         database::observed::publish_peers(context, now, out);
         features.firewall.ban_attackers(context, now, out);
         features.access.start_due(context, now, out);
+        features.pages.run(context, now, out);
+    }
+
+    /// An isolated node has no majority either, but its peers tell of that.
+    pub(super) fn notify_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if self.trusts(self.me) {
+            let (started, is_serving) = (self.started, !self.serving().is_empty());
+            let (context, features) = self.context_and_features();
+            features.outbox.send_if_alone(context, now, started, is_serving, out);
+        }
     }
 
     pub(super) fn show_report_to_features(&self, now: Instant, out: &mut Vec<Effect>) {

@@ -1,6 +1,9 @@
 //! Samples outages and SYN rates for the [`History`](crate::history::History).
 //!
-//! An endpoint counts as served while a node that reports serving it is heard. If the holder goes silent, the
+//! An endpoint counts as served while a node that reports serving it is heard, and neither a service nor the main page fails
+//! there. A node that starts and finds nothing served counts the time in which it did not run, too.
+//!
+//! If the holder goes silent, the
 //! outage starts when it was last heard, however long detection takes. A recorded outage is therefore never
 //! shorter than the time without a holder. It is up to half a second longer if the observer hears only the holder's
 //! reports. Among several observers, the shortest figure is the most accurate.
@@ -13,6 +16,7 @@ use crate::history::{HistorySample, NodeSeen};
 use crate::id::{Name, NodeId};
 use crate::limits::PATIENCE;
 use crate::plan::Epoch;
+use crate::report::{Report, ServiceSeen};
 use crate::time::{Instant, Span};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 
@@ -43,6 +47,9 @@ pub(super) struct HistorySampler {
     unserved: BTreeMap<Name, Span>,
     /// The most SYNs in a second that each node sent and received.
     rates: BTreeMap<NodeId, (u32, u32)>,
+    /// Whether it is known if the site was down when this node started.
+    is_start_judged: bool,
+    down_before_start: Vec<Name>,
 }
 
 impl Mesh {
@@ -52,14 +59,22 @@ impl Mesh {
             Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
             Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
             Some(_) | None => {
-                self.history_sampler = HistorySampler { recorded: Some(now), ..HistorySampler::default() };
+                let is_start_judged = self.history_sampler.is_start_judged;
+                self.history_sampler =
+                    HistorySampler { recorded: Some(now), is_start_judged, ..HistorySampler::default() };
             }
         }
         self.history_sampler.sampled = Some(now);
         self.history_sampler.served.retain(|name, _| self.state.plans.contains_key(name));
+        if !self.history_sampler.is_start_judged {
+            self.judge_start(now);
+        }
         for name in self.state.plans.keys() {
             let holder = self.seen_holder(now, name);
-            let missed = self.history_sampler.sample(now, name, holder);
+            let mut missed = self.history_sampler.sample(now, name, holder);
+            if let Some(since) = holder.and_then(|(node, ..)| self.failing_since(name, node)) {
+                missed = missed.plus(self.history_sampler.sample_failure(now, name, since));
+            }
             if missed > Span::ZERO {
                 let sum = self.history_sampler.unserved.entry(name.clone()).or_default();
                 *sum = sum.plus(missed);
@@ -71,6 +86,37 @@ impl Mesh {
             self.history_sampler.recorded = Some(now);
             out.push(Effect::Task(Task::AppendHistory(Box::new(self.sample(now, now.since(recorded))))));
         }
+    }
+
+    /// If the first majority that this node hears has no lease and no promise, nothing was served while it did not run.
+    fn judge_start(&mut self, now: Instant) {
+        let reports = self.peer_table.fresh_reports(now);
+        let mut leases = reports.clone().flat_map(|report| &report.leases);
+        let is_served = leases.any(|lease| lease.holding.is_some() || lease.promised.is_some());
+        let config = &self.state.config;
+        let has_heard_enough =
+            reports.filter(|report| config.voters.contains(&report.from)).count() >= config.majority();
+        let sampler = &mut self.history_sampler;
+        sampler.is_start_judged = is_served || has_heard_enough;
+        if has_heard_enough && !is_served {
+            sampler.down_before_start = self.state.plans.keys().cloned().collect();
+            let vacant = Served { by: None, until: self.started, recorded: self.started };
+            sampler.served = self.state.plans.keys().map(|name| (name.clone(), vacant)).collect();
+        }
+    }
+
+    /// Since when the visitors of `holder` have got errors, as far as its last report tells.
+    fn failing_since(&self, name: &Name, holder: NodeId) -> Option<Instant> {
+        let (row, spec) = (self.peer_table.rows().get(&holder)?, self.state.site.endpoints.get(name)?);
+        let Report { services, pages, .. } = &*row.report;
+        let has_failed = |(service, seen): &(Name, ServiceSeen)| {
+            spec.services.contains(service) && matches!(seen, ServiceSeen::Ailing(_) | ServiceSeen::Down(_))
+        };
+        let down_ms = pages
+            .get(name)
+            .and_then(|seen| seen.down_ms())
+            .or(services.iter().any(has_failed).then_some(0))?;
+        Some(row.received.before(Span::from_ms(down_ms.into())))
     }
 
     /// The node that reports serving the endpoint, and when it was last heard.
@@ -108,7 +154,8 @@ impl Mesh {
         let nodes = self.state.members.keys().map(|node| (*node, seen(node))).collect();
         let unserved = core::mem::take(&mut self.history_sampler.unserved).into_iter();
         let unserved_ms = unserved.map(|(name, span)| (name, ms(span))).filter(|(_, ms)| *ms > 0).collect();
-        HistorySample { span_ms: ms(span), nodes, unserved_ms }
+        let down_before_start = core::mem::take(&mut self.history_sampler.down_before_start);
+        HistorySample { span_ms: ms(span), nodes, unserved_ms, down_before_start }
     }
 }
 
@@ -124,6 +171,12 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
 }
 
 impl HistorySampler {
+    /// Returns the outage time that a failure on the holder adds to what is counted already.
+    fn sample_failure(&mut self, now: Instant, name: &Name, since: Instant) -> Span {
+        let Some(served) = self.served.get_mut(name) else { return Span::ZERO };
+        now.since(since.max(core::mem::replace(&mut served.recorded, now)))
+    }
+
     /// Returns the outage time that this sample adds.
     fn sample(&mut self, now: Instant, name: &Name, holder: Option<(NodeId, Epoch, Instant)>) -> Span {
         let Some(before) = self.served.get(name).copied() else {
@@ -144,11 +197,12 @@ impl HistorySampler {
             None => (Served { recorded: now, ..before }, now.since(from)),
             Some((node, epoch, heard)) if heard > before.until => {
                 let same = before.by == Some((node, epoch)) && heard.since(before.until) < HEARD_EVERY;
-                let missed = if same { Span::ZERO } else { heard.since(from) };
-                (
-                    Served { by: Some((node, epoch)), until: heard, recorded: before.recorded.max(heard) },
-                    missed,
-                )
+                let (missed, recorded) = if same {
+                    (Span::ZERO, before.recorded)
+                } else {
+                    (heard.since(from), before.recorded.max(heard))
+                };
+                (Served { by: Some((node, epoch)), until: heard, recorded }, missed)
             }
             Some(_) if now.since(before.until) >= HEARD_EVERY => {
                 (Served { recorded: now, ..before }, now.since(from))

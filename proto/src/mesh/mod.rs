@@ -298,7 +298,9 @@ impl Mesh {
             self.withdraw_if_alone(now.at, out);
         }
         if !self.joining.is_running() {
-            return;
+            // Most voters may be lost, which is the worst outage of all.
+            self.notify_if_alone(now.at, out);
+            return self.sample_history(now.at, out);
         }
         self.tick_leases(now.at, out);
         self.tick_tiebreaker(now.at, out);

@@ -5,7 +5,7 @@ use crate::codec;
 use crate::command::Command;
 use crate::features::{
     access, backup, certificates, configuration, database, files, firewall, forwarding, integrity, locks,
-    rebuild,
+    pages, rebuild,
 };
 use crate::id::{Name, NodeId};
 use crate::incident::{Ends, Incident, IncidentKind, Line, Lines};
@@ -53,7 +53,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(rebuild::planner::current(state, inventory));
     current.extend(locks::planner::current(state, inventory));
     current.extend(configuration::planner::current(state, inventory));
-
+    current.extend(pages::planner::current(state, inventory));
     current.extend(error_pages::current(state, inventory));
     // A new mesh has its first site a moment before it has the version for that site's incidents.
     current.retain(|(kind, _)| {
@@ -213,6 +213,10 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Locked(node) => locks::planner::ending(inventory, *node),
         IncidentKind::Configuration(name) => configuration::planner::ending(state, name),
         IncidentKind::ErrorPage(name) => error_pages::ending(state, inventory, name),
+        IncidentKind::Pages(endpoint) => pages::planner::holder_ending(state, inventory, endpoint),
+        IncidentKind::Standby(node, endpoint) => {
+            pages::planner::standby_ending(state, inventory, *node, endpoint)
+        }
         IncidentKind::Backup(name) => backup::planner::ending(state, inventory, name),
         IncidentKind::Files(name) => files::planner::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarding::planner::ending(state, inventory, *node),

@@ -39,6 +39,12 @@ impl Inventory {
             .is_some_and(|found| found.liveness == Liveness::Up && serves(&found.report, spec))
     }
 
+    /// Whether a node reports that an endpoint's pages fail there, or are not the site's.
+    #[must_use]
+    pub fn has_bad_pages(&self, node: NodeId, endpoint: &Name) -> bool {
+        self.live_report(node).is_some_and(|report| report.has_bad_pages(endpoint))
+    }
+
     /// Whether most other nodes reach `node`.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {

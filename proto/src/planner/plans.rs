@@ -2,6 +2,7 @@
 
 use crate::command::{Command, PlanReason};
 use crate::evidence;
+use crate::features::pages;
 use crate::id::{Name, NodeId};
 use crate::incident_text::Cause;
 use crate::inventory::Inventory;
@@ -18,7 +19,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let propose = |(name, spec): (&Name, &EndpointSpec)| {
         let (parent, seats, reason) = match state.plans.get(name) {
-            None => (0, first(state, inventory, spec)?, PlanReason::First),
+            None => (0, first(state, inventory, name, spec)?, PlanReason::First),
             Some(plan) => succeed(state, inventory, name, spec, plan)
                 .or_else(|| refresh(state, inventory, name, spec, plan))
                 .map(|(seats, reason)| (plan.index, seats, reason))?,
@@ -37,8 +38,8 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
 }
 
 /// The first plan waits until its holder is up.
-fn first(state: &State, inventory: &Inventory, spec: &EndpointSpec) -> Option<Vec<Successor>> {
-    let seats = order(state, inventory, spec, None);
+fn first(state: &State, inventory: &Inventory, name: &Name, spec: &EndpointSpec) -> Option<Vec<Successor>> {
+    let seats = order(state, inventory, name, spec, None);
     let holder = seats.first()?.node;
     inventory.is_up(holder).then_some(seats)
 }
@@ -60,13 +61,19 @@ fn succeed(
         .into_iter()
         .find(|node| witnesses(*node).len() >= state.config.takeover_quorum())?;
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
-    let (because, cause) = cause(state, inventory, spec, plan)
+    let (because, cause) = cause(state, inventory, name, spec, plan)
         .map_or_else(Default::default, |cause| stored(state.version, cause));
     let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
-    Some((order(state, inventory, spec, Some(successor)), reason))
+    Some((order(state, inventory, name, spec, Some(successor)), reason))
 }
 
-fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan) -> Option<Cause> {
+fn cause(
+    state: &State,
+    inventory: &Inventory,
+    name: &Name,
+    spec: &EndpointSpec,
+    plan: &Plan,
+) -> Option<Cause> {
     let old = plan.seats.first()?.node;
     let node = state.name_of(old);
     let failed = inventory.down(old, &state.site).find(|(service, _)| spec.services.contains(*service));
@@ -81,7 +88,11 @@ fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan)
         None if inventory.live_report(old).is_some_and(|report| report.full_ms().is_some()) => {
             Cause::DiskFull { node }
         }
-        None => Cause::LeaseEnded { node },
+        None => {
+            let of_page =
+                inventory.live_report(old).and_then(|report| pages::planner::cause(state, report, name));
+            of_page.unwrap_or(Cause::LeaseEnded { node })
+        }
     })
 }
 
@@ -102,7 +113,7 @@ fn refresh(
     plan: &Plan,
 ) -> Option<(Vec<Successor>, PlanReason)> {
     let keep = plan.seats.first().map(|seat| seat.node).filter(|node| state.candidates().contains(node));
-    let wanted = order(state, inventory, spec, keep);
+    let wanted = order(state, inventory, name, spec, keep);
     let nodes = |seats: &[Successor]| seats.iter().map(|seat| seat.node).collect::<BTreeSet<_>>();
     let slower = |successor: &Successor| {
         wanted.iter().any(|seat| seat.node == successor.node && seat.slack_ms > successor.slack_ms)
@@ -113,7 +124,7 @@ fn refresh(
         || plan.index < state.config.index
         || plan.seats.iter().any(slower)
         || is_burned(state, inventory, name, plan)
-        || has_better_successor(inventory, spec, plan, &wanted);
+        || has_better_successor(inventory, name, spec, plan, &wanted);
     (outdated && !is_contested(state, inventory, name, plan) && !wanted.is_empty())
         .then_some((wanted, PlanReason::Refresh))
 }
@@ -146,21 +157,26 @@ fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> 
 /// Whether the first successor has been unable to serve for a while, and another node is able.
 fn has_better_successor(
     inventory: &Inventory,
+    name: &Name,
     spec: &EndpointSpec,
     plan: &Plan,
     wanted: &[Successor],
 ) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
     let settled = inventory.nodes.get(&next.node).is_none_or(|found| found.since >= REORDER_AFTER);
-    next.node != better.node
-        && settled
-        && !inventory.is_ready(next.node, spec)
-        && inventory.is_ready(better.node, spec)
+    let fitness = |node: NodeId| inventory.is_ready(node, spec).then(|| !inventory.has_bad_pages(node, name));
+    settled && fitness(better.node) > fitness(next.node)
 }
 
-/// Sorts all candidates: `keep`, then ready nodes, then nodes that are up, then the rest. Within each group
-/// by the operator's preference, then by ID.
-fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option<NodeId>) -> Vec<Successor> {
+/// Sorts all candidates: `keep`, then ready nodes with good pages, then other ready nodes, then nodes that are up, then the rest.
+/// Within each group by the operator's preference, then by ID.
+fn order(
+    state: &State,
+    inventory: &Inventory,
+    name: &Name,
+    spec: &EndpointSpec,
+    keep: Option<NodeId>,
+) -> Vec<Successor> {
     let mut nodes: Vec<NodeId> = state.candidates().into_iter().collect();
     let preference = |node: NodeId| {
         let name = state.members.get(&node).map(|member| &member.name);
@@ -168,7 +184,7 @@ fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option
     };
     nodes.sort_by_key(|node| {
         let (unready, down) = (!inventory.is_ready(*node, spec), !inventory.is_up(*node));
-        (Some(*node) != keep, down, unready, preference(*node), *node)
+        (Some(*node) != keep, down, unready, inventory.has_bad_pages(*node, name), preference(*node), *node)
     });
     // A larger slack would make the plan invalid. A node whose gate really needs more does not use the plan.
     let most = u32::try_from(GATE_SLACK_MAX.as_ms()).unwrap_or(u32::MAX);

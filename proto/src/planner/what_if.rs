@@ -56,6 +56,8 @@ pub struct Server {
     pub node: NodeId,
     /// Whether its services are healthy. Otherwise visitors get the holding page.
     pub ready: bool,
+    /// Whether its pages fail, or are not the site's.
+    pub has_bad_pages: bool,
 }
 
 /// A simulated mesh.
@@ -104,7 +106,7 @@ impl SimulatedMesh {
         let like = like.ok_or_else(|| Refusal::Forbidden("no server is up that could admit it".into()))?;
         let services = self.state.site.services.keys();
         let services = services.map(|service| (service.clone(), ServiceSeen::Healthy)).collect();
-        self.up.insert(id, Report { from: id, services, unwell: Vec::new(), ..like });
+        self.up.insert(id, Report { from: id, services, unwell: Vec::new(), pages: BTreeMap::new(), ..like });
         self.settle();
         Ok(id)
     }
@@ -167,9 +169,12 @@ impl SimulatedMesh {
         let order = seats.chain(candidates.iter().copied()).filter(|node| candidates.contains(node));
         let may = |node: &NodeId| self.decides() || self.state.config.may_hold_alone(*node);
         let able: Vec<NodeId> = order.filter(|node| inventory.is_up(*node) && may(node)).collect();
-        let ready = able.iter().copied().find(|node| inventory.is_ready(*node, spec));
-        let server = |ready: bool| move |node| Server { node, ready };
-        ready.map(server(true)).or_else(|| able.first().copied().map(server(false)))
+        let server = |node: NodeId| Server {
+            node,
+            ready: inventory.is_ready(node, spec),
+            has_bad_pages: inventory.has_bad_pages(node, name),
+        };
+        able.into_iter().map(server).min_by_key(|server| (!server.ready, server.has_bad_pages))
     }
 
     /// The server that would accept writes, and how many more of the database's servers may be lost.

@@ -9,6 +9,7 @@
 use crate::id::{Name, NodeId};
 use crate::limits::{ENDPOINTS_MAX, NODES_MAX};
 use alloc::{collections::BTreeMap, vec::Vec};
+use core::ops::Range;
 use serde::{Deserialize, Serialize};
 
 /// For each resolution: the bucket length in milliseconds, and the number of buckets.
@@ -20,8 +21,10 @@ pub struct HistorySample {
     pub span_ms: u32,
     /// Every node of the roster.
     pub nodes: Vec<(NodeId, NodeSeen)>,
-    /// The downtime of each endpoint. An outage that is detected late is counted in a later sample.
+    /// The downtime of each endpoint, which ends with the sample. An outage that is detected late makes it longer than the span.
     pub unserved_ms: Vec<(Name, u32)>,
+    /// At most once after the start: the endpoints, if they were down while this node did not run.
+    pub down_before_start: Vec<Name>,
 }
 
 /// One node in one bucket.
@@ -71,6 +74,47 @@ impl History {
                 stretches.pop_first();
             }
         }
+        for (endpoint, ms) in &sample.unserved_ms {
+            let end_unix_ms = unix_ms.saturating_add(1);
+            self.spread(end_unix_ms.saturating_sub((*ms).into())..end_unix_ms, |bucket, ms| {
+                bucket.add_downtime(endpoint, ms)
+            });
+        }
+    }
+
+    /// Adds a time in which no node ran, so that nothing served these endpoints.
+    pub fn add_outage(&mut self, unix_ms: Range<u64>, endpoints: &[Name]) {
+        self.spread(unix_ms, |bucket, ms| {
+            bucket.seen_ms = bucket.seen_ms.saturating_add(ms);
+            endpoints.iter().for_each(|endpoint| bucket.add_downtime(endpoint, ms));
+        });
+    }
+
+    /// When the last sample was taken, or a few seconds earlier.
+    #[must_use]
+    pub fn end_unix_ms(&self) -> Option<u64> {
+        let last = self.0.first()?.values().next_back()?;
+        Some(last.from_unix_ms.saturating_add(last.seen_ms.into()))
+    }
+
+    /// Calls `add` for each bucket that overlaps a time, with the milliseconds that it has of it.
+    fn spread(&mut self, unix_ms: Range<u64>, add: impl Fn(&mut Bucket, u32)) {
+        if unix_ms.is_empty() {
+            return;
+        }
+        for ((span_ms, most), stretches) in SCALES.into_iter().zip(&mut self.0) {
+            for number in (unix_ms.start / span_ms..unix_ms.end.div_ceil(span_ms)).rev().take(most) {
+                let from_unix_ms = number.saturating_mul(span_ms);
+                let overlap_ms =
+                    unix_ms.end.min(from_unix_ms.saturating_add(span_ms)) - unix_ms.start.max(from_unix_ms);
+                let bucket =
+                    stretches.entry(number).or_insert_with(|| Bucket { from_unix_ms, ..Bucket::default() });
+                add(bucket, u32::try_from(overlap_ms).unwrap_or(u32::MAX));
+            }
+            while stretches.len() > most {
+                stretches.pop_first();
+            }
+        }
     }
 
     /// The buckets since `since_unix_ms`, at the finest resolution that reaches back to that time or to the
@@ -102,10 +146,11 @@ impl Bucket {
                 entry.silent_ms = entry.silent_ms.saturating_add(seen.silent_ms);
             }
         }
-        for (endpoint, ms) in sample.unserved_ms.iter().filter(|(_, ms)| *ms > 0) {
-            if let Some(entry) = bounded_entry(&mut self.unserved_ms, endpoint, ENDPOINTS_MAX) {
-                *entry = entry.saturating_add(*ms);
-            }
+    }
+
+    fn add_downtime(&mut self, endpoint: &Name, ms: u32) {
+        if let Some(entry) = bounded_entry(&mut self.unserved_ms, endpoint, ENDPOINTS_MAX) {
+            *entry = entry.saturating_add(ms);
         }
     }
 }
@@ -135,6 +180,7 @@ mod tests {
             span_ms: 1_000,
             nodes: alloc::vec![(NodeId(1), seen)],
             unserved_ms: alloc::vec![(endpoint, unserved)],
+            ..HistorySample::default()
         }
     }
 
@@ -149,6 +195,19 @@ mod tests {
         assert_eq!((series.span_ms, stretch.from_unix_ms, stretch.seen_ms), (10_000, NOON, 3_000));
         assert_eq!(stretch.nodes[&NodeId(1)], NodeSeen { out: 900, inbound: 1, silent_ms: 0 });
         assert_eq!(stretch.unserved_ms.values().collect::<Vec<_>>(), [&370]);
+    }
+
+    #[test]
+    fn downtime_is_counted_in_the_buckets_in_which_it_happened() {
+        let mut history = History::default();
+        history.add(NOON + 999, &sample(0, 0));
+        let stopped = history.end_unix_ms().unwrap();
+        history.add_outage(stopped..NOON + 12_000, &["www".parse().unwrap()]);
+        history.add(NOON + 44_999, &sample(0, 17_000));
+        let series = history.since(NOON, NOON + 45_000);
+        let down: Vec<u32> =
+            series.stretches.iter().map(|bucket| bucket.unserved_ms.values().sum()).collect();
+        assert_eq!(down, [9_000, 2_000, 2_000, 10_000, 5_000]);
     }
 
     #[test]
@@ -198,7 +257,7 @@ mod tests {
             let nodes = alloc::vec![(NodeId(n), NodeSeen::default())];
             let endpoint = alloc::format!("e{n}").parse().unwrap();
             let unserved_ms = alloc::vec![(endpoint, 1)];
-            history.add(NOON, &HistorySample { span_ms: 1, nodes, unserved_ms });
+            history.add(NOON, &HistorySample { span_ms: 1, nodes, unserved_ms, ..HistorySample::default() });
         }
         let series = history.since(NOON, NOON);
         assert_eq!(series.stretches[0].nodes.len(), NODES_MAX);

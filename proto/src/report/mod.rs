@@ -27,6 +27,7 @@ use crate::features::files::FilesSeen;
 use crate::features::firewall::FirewallSeen;
 use crate::features::forwarding::ForwarderSeen;
 use crate::features::integrity::baseline::IntegritySeen;
+use crate::features::pages::PagesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
@@ -35,7 +36,7 @@ use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
-use crate::site::EndpointSpec;
+use crate::site::{EndpointSpec, Site};
 use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
@@ -96,6 +97,9 @@ pub struct Report {
     pub access: Option<Box<AccessSeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub upkeep: Option<Box<UpkeepSeen>>,
+    /// By endpoint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pages: BTreeMap<Name, PagesSeen>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -264,7 +268,7 @@ impl Report {
     pub fn shorten(&mut self) {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
-        (self.backups, self.files) = Default::default();
+        (self.backups, self.files, self.pages) = Default::default();
         (self.firewall, self.access, self.upkeep) = (None, None, None);
         for seen in self.integrity.iter_mut() {
             seen.updates.clear();
@@ -290,6 +294,22 @@ impl Report {
     #[must_use]
     pub fn holds(&self, endpoint: &Name) -> bool {
         self.leases.iter().any(|lease| lease.endpoint == *endpoint && lease.holding.is_some())
+    }
+
+    /// Whether it holds the endpoint, and its visitors get the site there. What was not checked yet does not count as working.
+    #[must_use]
+    pub fn serves_visitors(&self, site: &Site, endpoint: &Name) -> bool {
+        let works =
+            |seen: &PagesSeen| seen.pages.iter().all(|page| page.fetches > 0 && page.problem.is_none());
+        self.holds(endpoint)
+            && site.endpoints.get(endpoint).is_some_and(|spec| serves(self, spec))
+            && self.pages.get(endpoint).is_none_or(works)
+    }
+
+    /// Whether it should take the endpoint last, because its pages fail or are not the site's.
+    #[must_use]
+    pub fn has_bad_pages(&self, endpoint: &Name) -> bool {
+        self.pages.get(endpoint).is_some_and(|seen| seen.obstacle().is_some())
     }
 
     #[must_use]

@@ -1,4 +1,4 @@
-//! What a node reports about rebuilds, configuration files, a full disk and locks at providers.
+//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, and pings.
 
 use crate::codec::versions::is_default;
 pub use crate::features::configuration::ConfigurationSeen;
@@ -16,4 +16,7 @@ pub struct UpkeepSeen {
     /// During an absence: for how long the disk of the agent, of a database or of the site's files has been full.
     #[serde(default, skip_serializing_if = "is_default")]
     pub full_ms: Option<u32>,
+    /// On the server that pings the outside monitors: why the last ping of each has failed, if it has.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pings: BTreeMap<Name, Option<String>>,
 }

@@ -33,7 +33,9 @@ use crate::features::files::spec::FilesSpec;
 use crate::features::firewall::spec::Firewall;
 use crate::features::forwarding::Forward;
 use crate::features::integrity::spec::IntegrityPolicy;
+use crate::features::notify::heartbeat::Heartbeat;
 use crate::features::notify::spec::Channel;
+use crate::features::pages::spec::PagesSpec;
 use crate::features::rebuild::spec::RebuildPolicy;
 use crate::features::status_page::spec::StatusPageSpec;
 use crate::floating_ip::FloatingIp;
@@ -86,6 +88,11 @@ pub struct Site {
     pub status: Option<Box<StatusPageSpec>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub abuse: Option<Box<AbuseSpec>>,
+    /// By endpoint. One without an entry has the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pages: BTreeMap<Name, PagesSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub heartbeats: BTreeMap<Name, Heartbeat>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -237,6 +244,8 @@ impl Site {
         self.rebuild.iter().for_each(|policy| policy.check(self, &mut report_error));
         self.status.iter().for_each(|spec| spec.check(self, &mut report_error));
         self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
+        features::pages::spec::check(self, &mut report_error);
+        features::notify::heartbeat::check(self, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(features::notify::spec::check(&self.notify));

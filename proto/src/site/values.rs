@@ -42,6 +42,17 @@ pub enum Secret {
     File(String),
 }
 
+impl Secret {
+    /// The path, if it is in a file.
+    #[must_use]
+    pub fn file(&self) -> Option<&str> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Here(_) => None,
+        }
+    }
+}
+
 impl core::fmt::Debug for Secret {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {

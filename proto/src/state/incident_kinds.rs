@@ -228,4 +228,16 @@ incident_kinds! {
         meaning: "no server has healthy services, so visitors see the error page",
         remedy: "`stead services` shows the errors. Repair one server",
     }
+    Pages(endpoint: Name) = "pages" {
+        title: "visitors of {endpoint} get errors or wrong pages",
+        urgency: Outage, lines: First, ends: WithProblem,
+        meaning: "a [page](pages.md) fails on the holder or is not the site's, and no other server does better",
+        remedy: "`stead status` shows the page and its problem on each server. Repair one of them",
+    }
+    Standby(node: NodeId, endpoint: Name) = "standby" {
+        title: "{node} would not serve the pages of {endpoint}",
+        urgency: Normal, lines: First, ends: WithNode,
+        meaning: "a [page](pages.md) fails on a standby, or differs from the holder's. That server takes over last",
+        remedy: "give it the holder's code and configuration. If the difference is intended, see `ignore` in [`[pages]`](site-toml.md#pagesendpoint)",
+    }
 }

@@ -314,6 +314,11 @@ sentences! {
         ConfigurationFails { node: String, why: String } = "{node} cannot use the files: {why}";
         ConfigurationWorks = "the site's version of the files is in use";
         ErrorPage = "visitors see the error page, because no server has healthy services. See `stead services`";
+
+        // Pages.
+        PageProblem { node: String, what: String } = "on {node}, {what}";
+        PagesWork { node: String } = "the pages work on {node}";
+        PagesUnchecked = "these pages are no longer checked";
     }
 }
 
@@ -351,6 +356,9 @@ sentences! {
 
         // Both.
         DiskFull { node: String } = "the disk of {node} is full";
+
+        // Takeovers.
+        PageFailed { node: String, what: String } = "on {node}, {what}";
     }
 }
 

@@ -4,7 +4,6 @@ use crate::features::notify::spec::Channel;
 use crate::id::Name;
 use crate::roster::Role;
 use crate::site::Site;
-use crate::site::values::Secret;
 use alloc::collections::BTreeSet;
 
 impl Site {
@@ -15,6 +14,7 @@ impl Site {
         let mut files = BTreeSet::from_iter(self.notify.values().filter_map(secret_file));
         if role.serves() {
             files.extend(self.token_files());
+            files.extend(self.heartbeats.values().filter_map(|heartbeat| heartbeat.url.file()));
             files.extend(self.certificates.values().filter_map(|spec| spec.ca_root_file.as_deref()));
         }
         for fence in self.fence.iter().filter(|fence| fence.by.contains(server)) {
@@ -32,12 +32,8 @@ impl Site {
 }
 
 fn secret_file(channel: &Channel) -> Option<&str> {
-    let secret = match channel {
-        Channel::Webhook { url, .. } => url,
-        Channel::Mail { login, .. } => login.as_ref().map(|(_, password)| password)?,
-    };
-    match secret {
-        Secret::File(path) => Some(path),
-        Secret::Here(_) => None,
+    match channel {
+        Channel::Webhook { url, .. } => url.file(),
+        Channel::Mail { login, .. } => login.as_ref()?.1.file(),
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 89] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 139] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 142] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -258,10 +258,13 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 139] {
         ConfigurationFails { node: text(), why: text() };
         ConfigurationWorks;
         ErrorPage;
+        PageProblem { node: text(), what: text() };
+        PagesWork { node: text() };
+        PagesUnchecked;
     )
 }
 
-fn causes() -> [(&'static str, Cause); 16] {
+fn causes() -> [(&'static str, Cause); 17] {
     every!(Cause:
         Said { text: text() };
         Isolated { node: text() };
@@ -279,6 +282,7 @@ fn causes() -> [(&'static str, Cause); 16] {
         TwoVoters;
         TiebreakerChanged;
         DiskFull { node: text() };
+        PageFailed { node: text(), what: text() };
     )
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 37] {
+fn matters() -> [(&'static str, IncidentKind); 39] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -121,6 +121,8 @@ fn matters() -> [(&'static str, IncidentKind); 37] {
         Locked(NodeId(300));
         Configuration(name("web"));
         ErrorPage(name("www"));
+        Pages(name("www"));
+        Standby(NodeId(300), name("www"));
     )
 }
 

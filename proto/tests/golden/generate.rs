@@ -235,6 +235,7 @@ fn report() -> impl Strategy<Value = Report> {
                     integrity: None,
                     access: None,
                     upkeep: None,
+                    pages: Default::default(),
                     routing: Vec::new(),
                     forwarder: None,
                 }

@@ -24,6 +24,7 @@ mod identity;
 mod largest;
 mod messages;
 mod notify;
+mod pages;
 mod parts;
 mod releases;
 mod reports;
@@ -61,6 +62,7 @@ pub(crate) fn all() -> Samples {
     files::add(&mut samples);
     hosts::add(&mut samples);
     upkeep::add(&mut samples);
+    pages::add(&mut samples);
     samples
 }
 

@@ -39,7 +39,7 @@ const UNREACHED: [(&str, &str); 15] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 108] = [
+const PROPOSED: [&str; 111] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -148,6 +148,9 @@ const PROPOSED: [&str; 108] = [
     "ConfigurationFails",
     "ConfigurationWorks",
     "ErrorPage",
+    "PageProblem",
+    "PagesWork",
+    "PagesUnchecked",
 ];
 
 /// One command and the state that it is applied to.

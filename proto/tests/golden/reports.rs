@@ -124,6 +124,7 @@ fn first() -> Report {
         integrity: None,
         access: None,
         upkeep: None,
+        pages: Default::default(),
         routing: Vec::new(),
         forwarder: None,
     }
@@ -156,6 +157,7 @@ pub(crate) fn full() -> Report {
         integrity: None,
         access: None,
         upkeep: None,
+        pages: Default::default(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -167,6 +167,8 @@ pub(crate) fn site() -> Site {
         rebuild: None,
         status: None,
         abuse: None,
+        pages: Default::default(),
+        heartbeats: Default::default(),
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) fn forecast() -> Forecast {
             expires_unix_ms: Some(UNIX_MS),
         }],
         certificates: vec![ServedCertificate { host: "example.org".into(), expires_unix_ms: UNIX_MS }],
+        stores: Vec::new(),
     }
 }
 
@@ -127,7 +128,7 @@ fn records(samples: &mut Samples) {
         locked: [(NodeId(300), "vultr".into())].into(),
         rebuild: Some(progress.clone()),
         configuration: [(name("web"), installed.clone())].into(),
-        full_ms: None,
+        ..UpkeepSeen::default()
     };
     let stages = every!(RebuildStage:
         Ordered; Invited(KEY); Created { ticket: KEY, unix_ms: UNIX_MS }; Joined(NodeId(300)); Done(NodeId(300)); Abandoned;

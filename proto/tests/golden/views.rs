@@ -186,12 +186,14 @@ fn series() -> Series {
 
 fn history() -> History {
     let moment = HistorySample {
+        down_before_start: Vec::new(),
         span_ms: 1_000,
         nodes: vec![(NodeId(300), node_seen())],
         unserved_ms: vec![(name("www"), 380)],
     };
     let mut history = History::default();
-    history.add(UNIX_MS, &moment);
+    // The sample and its downtime lie within the buckets that begin at this time.
+    history.add(UNIX_MS + 1_000, &moment);
     history
 }
 

@@ -28,6 +28,7 @@ mod invitations;
 mod isolation;
 mod notifications;
 mod operators;
+mod pages;
 mod probation;
 mod rebuilds;
 mod recovery;

@@ -199,3 +199,19 @@ fn deliveries_of_an_isolated_node_are_repeated() {
     let state = world.state_at(world.log.len());
     assert!(state.incidents.iter().any(|incident| matches!(incident.matter, IncidentKind::Isolated(_))));
 }
+
+#[test]
+fn the_last_of_three_servers_says_once_that_it_has_no_majority() {
+    let (mut world, holder) = with_recipient();
+    let (leader, last) = (
+        world.leader.unwrap(),
+        (1..=3).map(NodeId).find(|id| ![Some(holder), world.leader].contains(&Some(*id))).unwrap(),
+    );
+    world.crash(holder);
+    world.crash(leader);
+    world.run_ms(50_000);
+    assert_eq!(titles(&world), [""; 0]);
+    world.run_ms(120_000);
+    assert_eq!(titles(&world), [format!("the site may be offline: n{} has no majority", last.0)]);
+    assert!(world.node(last).unserved_ms > 165_000, "its history has the outage");
+}

@@ -35,7 +35,7 @@ fn three_nodes_tolerate_one_loss_and_the_remaining_two_none() {
     let (mut mesh, holder) = simulated(3);
     let now = mesh.outlook();
     assert_eq!((now.decides, now.isolates, now.spare), (true, true, 1));
-    assert_eq!(now.endpoints[&www()], Some(Server { node: holder, ready: true }));
+    assert_eq!(now.endpoints[&www()], Some(Server { node: holder, ready: true, has_bad_pages: false }));
     mesh.lose(&[holder].into());
     let then = mesh.outlook();
     assert_eq!((then.decides, then.isolates, then.spare), (true, false, 0));

@@ -7,6 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use stead_proto::features::access::{AccessCheck, AccessResult, LoginResult};
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::Notification;
+use stead_proto::features::pages::fetch::{Answer, Fetch};
+use stead_proto::features::pages::problem::Problem;
 use stead_proto::id::NodeId;
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::time::Instant;
@@ -20,6 +22,12 @@ pub struct Outside {
     /// Nodes whose SSH port is closed.
     pub shut: BTreeSet<NodeId>,
     pub access: Access,
+    /// What a server's application answers. A request to one without an entry never ends.
+    pub pages: BTreeMap<NodeId, Result<Answer, Problem>>,
+    /// Servers whose ports the others cannot reach.
+    pub blocked: BTreeSet<NodeId>,
+    /// Each request, with its sender.
+    pub fetches: Vec<(NodeId, Fetch)>,
     /// The wrong answer that a holder gives visitors, by node and port.
     pub fronts: BTreeMap<(NodeId, u16), Front>,
     /// Whether the servers show the same at their own addresses.

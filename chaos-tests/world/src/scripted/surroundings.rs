@@ -9,11 +9,14 @@ use stead_proto::command::Command;
 use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::Notification;
+use stead_proto::features::pages::fetch::{Answer, Fetch, Fetched, Route};
+use stead_proto::features::pages::problem::Problem;
 use stead_proto::history::HistorySample;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::Swap;
 use stead_proto::memory::Memory;
 use stead_proto::mesh::Event;
+use stead_proto::mesh::Observation;
 use stead_proto::outside::ExternalCheck;
 use stead_proto::plan::Epoch;
 use stead_proto::time::{Instant, Span};
@@ -126,6 +129,19 @@ impl Surroundings for World {
     fn check_access(&mut self, node: NodeId, check: AccessCheck) {
         let result = self.outside.access.answer(self.now, node, check);
         self.push(self.now.after(HOP), node, Event::AccessChecked(result));
+    }
+
+    fn fetch_page(&mut self, node: NodeId, fetch: Fetch) {
+        let Some(own) = self.outside.pages.get(&node) else { return };
+        let result = match fetch.route {
+            Route::Here => own.clone(),
+            Route::Direct(peer, _) | Route::Forwarded(peer, _) if self.outside.blocked.contains(&peer) => {
+                Err(Problem::Timeout)
+            }
+            Route::HereWithoutRequest | Route::Direct(..) | Route::Forwarded(..) => Ok(Answer::default()),
+        };
+        self.outside.fetches.push((node, fetch.clone()));
+        self.push(self.now.after(HOP), node, Observation::Page(Box::new(Fetched { fetch, result })).into());
     }
 
     fn append_history(&mut self, node: NodeId, sample: &HistorySample) {

@@ -46,6 +46,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) now_unix_ms: u64,
     pub(crate) until: &'a Until,
     pub(crate) is_started: bool,
+    pub(crate) allows_uncovered_data: bool,
 }
 
 impl Finding {

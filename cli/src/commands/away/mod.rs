@@ -14,6 +14,7 @@ use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::ask::ask_each;
 use crate::exit::{Exit, Failure};
+use crate::features::pages;
 use crate::json::Document;
 use crate::progress;
 use crate::render::{Paint, tone};
@@ -57,6 +58,9 @@ pub(super) struct AwayArgs {
     /// End the absence now
     #[arg(long, conflicts_with_all = ["time", "start"])]
     end: bool,
+    /// Say yes although a database runs that site.toml does not name
+    #[arg(long)]
+    allow_uncovered_data: bool,
     /// The list of registries that tell when a domain expires; `off` asks none
     #[arg(long, value_name = "URL", default_value = rdap::REGISTRIES_URL)]
     rdap: String,
@@ -93,6 +97,9 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
     if args.start || args.end {
         session.submitter()?;
     }
+    if args.time.is_some() {
+        pages::wait_until_checked(session).await;
+    }
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
@@ -123,6 +130,7 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
         registrations,
         now_unix_ms: now_unix_ms(),
         until,
+        allows_uncovered_data: args.allow_uncovered_data,
         // `3w` ends a little later each time that it is typed.
         is_started: args.start
             || state

@@ -2,7 +2,7 @@
 
 use super::facts::{APPLY, Facts, Finding};
 use crate::commands::drill::has_worked;
-use crate::features::{access, backup, fence, firewall, notify, rebuild};
+use crate::features::{absence, access, backup, fence, firewall, notify, pages, rebuild};
 use crate::view;
 use crate::words::day;
 use std::collections::BTreeMap;
@@ -18,8 +18,10 @@ const DRILL_AGE_MS_MAX: u64 = 90 * DAY_MS;
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let checks = [
         current,
+        pages::away::findings,
         servers,
         failover,
+        absence::away::findings,
         backup::away::findings,
         services,
         access::away::findings,

@@ -3,6 +3,7 @@
 use super::*;
 use crate::sample::{self, NOW_UNIX_MS};
 use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
+use stead_proto::features::absence::stores::Store;
 use stead_proto::id::NodeId;
 
 fn in_days(days: u64) -> u64 {
@@ -25,6 +26,10 @@ fn with_everything_due_in(days: u64) -> Away {
             host: "www.example.org".into(),
             expires_unix_ms: in_days(days),
         }],
+        stores: vec![
+            Store::Database { product: "MariaDB".into(), unit: Some("mariadb.service".into()) },
+            Store::Sqlite("/srv/app/cache.db".into()),
+        ],
     };
     let registration = Registration { domain: "example.org".into(), expires_unix_ms: in_days(days + 3) };
     judge(&Facts {
@@ -41,6 +46,7 @@ fn with_everything_due_in(days: u64) -> Away {
         now_unix_ms: NOW_UNIX_MS,
         until: &Until { unix_ms: in_days(21), typed: "3w".into() },
         is_started: false,
+        allows_uncovered_data: false,
     })
 }
 

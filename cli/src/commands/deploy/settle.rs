@@ -5,6 +5,7 @@ use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
+use crate::features::pages;
 use crate::view;
 use crate::words::list;
 use futures_util::future::join_all;
@@ -39,7 +40,9 @@ pub(super) async fn remaining_problems(session: &Session, known: &[String]) -> V
     let needs_operator = |problem: &String| problem.contains("`stead database replace");
     let has_settled = |mesh: &Agreement<'_>| {
         let problems = problems(mesh, known);
-        problems.is_empty() || problems.iter().any(needs_operator)
+        let of_pages = pages::view::problems(mesh);
+        problems.iter().any(needs_operator)
+            || (problems.iter().all(|problem| of_pages.contains(problem)) && pages::view::are_decided(mesh))
     };
     until_within(session, HEALTHY_WITHIN, "waiting until the mesh is healthy", has_settled).await;
     problems(&Agreement::of(&session.ask().await), known)

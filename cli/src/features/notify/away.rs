@@ -21,5 +21,13 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             ..Finding::advice("notify", text, "Run `stead notify --test`.")
         });
     }
+    if state.site.heartbeats.is_empty() {
+        let fix = format!(
+            "Add a [notify.NAME] with `ping`, the URL of a monitor such as healthchecks.io, {APPLY}."
+        );
+        found.push(Finding::advice("ping", "If all servers fail, nobody is told.", fix));
+    }
+    let failures = super::view::failing_pings(facts.agreement);
+    found.extend(failures.iter().map(|text| Finding::blocking("ping", text, "Check its URL in site.toml.")));
     found
 }

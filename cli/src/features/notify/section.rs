@@ -1,17 +1,31 @@
-//! Reads and writes `[notify.NAME]`, a recipient of incident notifications.
+//! Reads and writes `[notify.NAME]`, a recipient of incident notifications or an outside monitor.
 
-use crate::files::document::{Table, Value};
+use crate::files::document::{Table, Value, ms_text};
 use crate::files::site_file::toml_text::{Lines, key, list, quoted};
+use stead_proto::features::notify::heartbeat::{EVERY_MS, Heartbeat};
 use stead_proto::features::notify::{Channel, Secret, Security, Style};
 use stead_proto::id::Name;
+use stead_proto::site::Site;
 
 const TO_EXAMPLE: &str = "[\"me@example.org\"]";
 const SERVER_EXAMPLE: &str = "\"smtp.example.org:587\"";
 /// The SMTP port with implicit TLS (RFC 8314).
 const TLS_PORT: &str = ":465";
+const PING_EVERY_MS_DEFAULT: u32 = 60_000;
+
+/// Adds the section to the site, or records its problems.
+pub(crate) fn read(name: Name, table: &Table<'_>, site: &mut Site) {
+    let Some(url) = secret(table, "ping", "ping_file") else {
+        return site.notify.extend(channel(table).map(|channel| (name, channel)));
+    };
+    let every_ms =
+        table.get("every").and_then(|value| value.ms(EVERY_MS, "1m")).unwrap_or(PING_EVERY_MS_DEFAULT);
+    table.finish();
+    site.heartbeats.extend(url.map(|url| (name, Heartbeat { url, every_ms })));
+}
 
 /// Returns `None`, and records a problem, if a required value is missing or invalid.
-pub(crate) fn read(table: &Table<'_>) -> Option<Channel> {
+fn channel(table: &Table<'_>) -> Option<Channel> {
     let hook = secret(table, "webhook", "webhook_file");
     let means = match (hook, table.get("mail")) {
         (Some(hook), None) => webhook(table, hook),
@@ -125,13 +139,9 @@ fn secret(table: &Table<'_>, here: &'static str, file: &'static str) -> Option<O
 
 pub(crate) fn write(name: &Name, channel: &Channel) -> String {
     let mut lines = Lines::under(&format!("[notify.{}]", key(name)));
-    let secret = |lines: &mut Lines, key: &str, secret: &Secret| match secret {
-        Secret::Here(text) => lines.set(key, quoted(text)),
-        Secret::File(path) => lines.set(&format!("{key}_file"), quoted(path)),
-    };
     match channel {
         Channel::Webhook { url, style } => {
-            secret(&mut lines, "webhook", url);
+            write_secret(&mut lines, "webhook", url);
             let word = match style {
                 Style::Json => "json",
                 Style::Ntfy => "ntfy",
@@ -156,9 +166,23 @@ pub(crate) fn write(name: &Name, channel: &Channel) -> String {
             lines.set("security", quoted(word));
             if let Some((user, password)) = login {
                 lines.set("user", quoted(user));
-                secret(&mut lines, "password", password);
+                write_secret(&mut lines, "password", password);
             }
         }
     }
     lines.0
+}
+
+pub(crate) fn write_heartbeat(name: &Name, heartbeat: &Heartbeat) -> String {
+    let mut lines = Lines::under(&format!("[notify.{}]", key(name)));
+    write_secret(&mut lines, "ping", &heartbeat.url);
+    lines.set("every", quoted(&ms_text(heartbeat.every_ms)));
+    lines.0
+}
+
+fn write_secret(lines: &mut Lines, key: &str, secret: &Secret) {
+    match secret {
+        Secret::Here(text) => lines.set(key, quoted(text)),
+        Secret::File(path) => lines.set(&format!("{key}_file"), quoted(path)),
+    }
 }

@@ -17,8 +17,8 @@ pub use write::write;
 
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use crate::features::{
-    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, rebuild,
-    status_page,
+    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
+    rebuild, status_page,
 };
 use std::path::Path;
 use stead_proto::codec::versions::MeshVersion;
@@ -98,6 +98,11 @@ impl SiteFile {
                 site.services.insert(name.clone(), service::read(name, table, &site.endpoints));
             }
         }
+        for (name, value) in root.named_tables("pages") {
+            if let Some((name, table)) = named(name, &value) {
+                site.pages.insert(name, pages::section::read(&table));
+            }
+        }
         for (name, value) in root.named_tables("certificate") {
             if let Some((name, table)) = named(name, &value) {
                 site.certificates.insert(name, certificates::section::read(&table, &site));
@@ -149,10 +154,8 @@ impl SiteFile {
             site.fence = fence::section::read(&table);
         }
         for (name, value) in root.named_tables("notify") {
-            if let Some((name, table)) = named(name, &value)
-                && let Some(means) = notify::section::read(&table)
-            {
-                site.notify.insert(name, means);
+            if let Some((name, table)) = named(name, &value) {
+                notify::section::read(name, &table, &mut site);
             }
         }
         if let Some(table) = root.get("abuse").and_then(|value| value.table()) {

@@ -4,8 +4,8 @@
 
 use super::{charter, endpoint, guard, service, watch};
 use crate::features::{
-    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, rebuild,
-    status_page,
+    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
+    rebuild, status_page,
 };
 use stead_proto::site::Site;
 
@@ -13,6 +13,7 @@ use stead_proto::site::Site;
 pub fn write(site: &Site) -> String {
     let mut sections: Vec<String> = site.services.values().map(service::write).collect();
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint::write(name, spec)));
+    sections.extend(site.pages.iter().map(|(name, spec)| pages::section::write(name, spec)));
     sections.extend(site.certificates.iter().map(|(name, spec)| certificates::section::write(name, spec)));
     sections.extend(site.databases.iter().map(|(name, spec)| database::section::write(name, spec)));
     sections.extend(site.files.iter().map(|(name, spec)| files::section::write(name, spec)));
@@ -22,6 +23,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(integrity::section::write(&site.integrity));
     sections.extend(site.fence.as_ref().map(fence::section::write));
     sections.extend(site.notify.iter().map(|(name, channel)| notify::section::write(name, channel)));
+    sections.extend(site.heartbeats.iter().map(|(name, it)| notify::section::write_heartbeat(name, it)));
     sections.extend(site.configuration.iter().map(|(name, spec)| configuration::section::write(name, spec)));
     sections.extend(site.rebuild.as_deref().map(rebuild::section::write));
     sections.extend(site.status.as_deref().map(status_page::section::write));

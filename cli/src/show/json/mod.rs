@@ -18,6 +18,7 @@ pub use crate::features::database::json::{Database, DatabaseServer};
 pub use crate::features::files::json::Files;
 pub use crate::features::forwarding::json::Forwarder;
 pub use crate::features::notify::json::Recipient;
+pub use crate::features::pages::json::Page;
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use host::{FileChange, Host};
@@ -96,6 +97,8 @@ pub struct Mesh {
     pub endpoints: Vec<Endpoint>,
     /// The services.
     pub services: Vec<Service>,
+    /// Each page on each server that has healthy services.
+    pub pages: Vec<Page>,
     /// Each TLS certificate on each node that may serve.
     pub certificates: Vec<Certificate>,
     /// The databases.

@@ -2,7 +2,7 @@
 
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::features::{backup, certificates, database, files, forwarding};
+use crate::features::{backup, certificates, database, files, forwarding, pages};
 use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
@@ -39,6 +39,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     if !mesh.endpoints.is_empty() {
         text.push('\n');
         text.push_str(&endpoints(&mesh.endpoints, paint));
+        text.push_str(&pages::text::table(&mesh.pages, paint));
         text.push_str(&forwarding::text::table(&mesh.forwarders, paint));
     } else if mesh.cluster.is_some() {
         text.push_str(

@@ -2,6 +2,7 @@
 
 use super::unfinished;
 use crate::agreement::Agreement;
+use crate::features::{notify, pages};
 use crate::json::{Endpoint, Health, Incident, IsolatedNode, Mesh, Node, Service};
 use crate::words::{list, span};
 
@@ -49,6 +50,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
     wrong.extend(unfinished::missing_files(agreement));
     wrong.extend(unfinished::interim_site(agreement));
     wrong.extend(mesh.services.iter().filter_map(failing));
+    wrong.extend(pages::view::problems(agreement));
     wrong.extend(mesh.databases.iter().flat_map(|database| database.problems.clone()));
     wrong.extend(mesh.files.iter().filter_map(|files| files.problem.clone()));
     wrong.extend(mesh.backups.iter().filter_map(|backup| backup.problem.clone()));
@@ -95,6 +97,7 @@ pub(super) fn mesh(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<Strin
             span(ms)
         )
     }));
+    wrong.extend(notify::view::failing_pings(agreement));
     let proving = mesh.nodes.iter().filter(|node| node.probation_until_unix_ms.is_some());
     wrong.extend(
         proving.map(|node| {

@@ -1,6 +1,7 @@
 //! Which nodes could take an endpoint over, and why the others could not.
 
 use crate::agreement::Agreement;
+use crate::features::pages;
 use crate::json::Candidate;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
@@ -33,6 +34,10 @@ pub(super) fn candidates(
     let judge = |id: &NodeId| {
         let member = state.members.get(id)?;
         let mut against = against(agreement, member, spec);
+        let obstacle = agreement.report_of(*id).and_then(|(_, report)| report.pages.get(name)?.obstacle());
+        against.extend(
+            obstacle.map(|(page, problem)| format!("reports that {}", pages::view::describe(page, problem))),
+        );
         if !seats.is_empty() && !seats.contains(id) && against.is_empty() {
             against.push("is not in the plan yet: the leader adds it shortly".into());
         }

@@ -27,7 +27,7 @@ pub(crate) use traffic::syn;
 pub(crate) use why::why;
 
 use crate::agreement::{Agreement, node_name};
-use crate::features::{backup, certificates, database, files, forwarding, notify};
+use crate::features::{backup, certificates, database, files, forwarding, notify, pages};
 use crate::json::{Absence, Endpoint, Health, Mesh, Node, Service};
 
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
@@ -57,6 +57,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         forwarders: forwarding::view::forwarders(agreement),
         endpoints,
         services,
+        pages: pages::view::pages(agreement),
         certificates: certificates::view::certificates(agreement),
         databases: database::view::databases(agreement),
         files: files::view::files(agreement),

@@ -1,4 +1,4 @@
-//! Answers `stead away`: this server's disks, the tokens that it needs, and the certificates that it presents.
+//! Answers `stead away`: this server's disks and data, the tokens that it needs, and the certificates that it presents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,7 +17,7 @@ use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
 use crate::api::{self, Api, Failure, unix_ms};
-use crate::features::absence::disks;
+use crate::features::absence::{disks, stores};
 use crate::features::certificates::Leaf;
 use crate::features::rebuild::secrets;
 use crate::features::{blocking, locks};
@@ -33,6 +33,7 @@ pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Resu
             disks: disks::forecast(&data_dir, paths),
             secrets: secret_files(&state, me),
             certificates,
+            stores: if state.is_server(me) { stores::find(Path::new("/")) } else { Vec::new() },
         })
     })
     .await

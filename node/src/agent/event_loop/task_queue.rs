@@ -48,6 +48,7 @@ impl TaskQueue {
             // Safe to drop: the core issues these repeatedly.
             Task::Check(_)
             | Task::CheckAccess(_)
+            | Task::FetchPage(_)
             | Task::Swap { .. }
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }

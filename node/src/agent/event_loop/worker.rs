@@ -10,10 +10,12 @@ use stead_proto::dns::Dns;
 use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::{Notification, Undelivered};
+use stead_proto::features::pages::fetch::{Fetch, Fetched};
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
+use stead_proto::mesh::Observation;
 use stead_proto::mesh::{Event, StoredIsolation, Task};
 use stead_proto::outside::ExternalCheck;
 use stead_proto::state::State;
@@ -26,7 +28,7 @@ use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::base::clock;
 use crate::base::identity::Identity;
 use crate::consensus::Consensus;
-use crate::features::{Links, fence, notify};
+use crate::features::{Links, fence, notify, pages};
 use crate::{dns, log_events, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
@@ -44,7 +46,7 @@ pub(crate) struct Worker {
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
     pub(crate) links: Links,
-    /// For logins to the other servers. `None` in simulations, which have no sshd.
+    /// For logins to the other servers. `None` in simulations, which have no sshd and no web server.
     pub(crate) identity: Option<Identity>,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
@@ -69,6 +71,7 @@ impl Worker {
                 Task::ReloadState => self.reload_state(),
                 Task::Check(check) => self.run_check(check),
                 Task::CheckAccess(check) => self.check_access(check),
+                Task::FetchPage(fetch) => self.fetch_page(*fetch),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => {
                     self.links.certificate_claims.offer(node, *claim)
@@ -191,6 +194,17 @@ impl Worker {
         tokio::spawn(async move {
             let _ =
                 events.send(Event::AccessChecked(outside::check_access(check, identity.key()).await)).await;
+        });
+    }
+
+    fn fetch_page(&self, fetch: Fetch) {
+        if self.identity.is_none() {
+            return;
+        }
+        let (state, events) = (self.states.borrow().clone(), self.events.clone());
+        tokio::spawn(async move {
+            let result = pages::fetch(&state.site, &fetch).await;
+            let _ = events.send(Observation::Page(Box::new(Fetched { fetch, result })).into()).await;
         });
     }
 

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -21,6 +22,8 @@ const WRITE_EVERY: Duration = Duration::from_secs(60);
 pub(crate) struct HistoryFile {
     history: Arc<Mutex<History>>,
     file: PathBuf,
+    /// From the end of the saved history to the start of this agent.
+    absent_unix_ms: Range<u64>,
 }
 
 impl HistoryFile {
@@ -33,11 +36,17 @@ impl HistoryFile {
                 History::default()
             }
         };
-        Self { history: Arc::new(Mutex::new(history)), file }
+        let now_unix_ms = clock::unix_ms();
+        let absent_unix_ms = history.end_unix_ms().unwrap_or(now_unix_ms)..now_unix_ms;
+        Self { history: Arc::new(Mutex::new(history)), file, absent_unix_ms }
     }
 
     pub(crate) fn add(&self, sample: &HistorySample) {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), sample);
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        if !sample.down_before_start.is_empty() {
+            history.add_outage(self.absent_unix_ms.clone(), &sample.down_before_start);
+        }
+        history.add(clock::unix_ms(), sample);
     }
 
     pub(crate) fn since(&self, since_unix_ms: u64) -> Series {
@@ -85,7 +94,7 @@ mod tests {
 
     fn sample() -> HistorySample {
         let seen = NodeSeen { out: 4_000, inbound: 7, silent_ms: 0 };
-        HistorySample { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], unserved_ms: Vec::new() }
+        HistorySample { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], ..HistorySample::default() }
     }
 
     #[test]

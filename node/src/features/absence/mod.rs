@@ -1,4 +1,5 @@
-//! The watch on this server's disks: how fast they fill, for `stead away`, and whether one is full during an absence.
+//! This server's disks and data: what `stead away` asks about them, and whether a disk is full during an absence.
 
 pub(crate) mod disks;
 pub(crate) mod full_disk;
+pub(crate) mod stores;

@@ -3,6 +3,7 @@
 //! **Invariant.** A notification counts as delivered only once the server accepts it (2xx, 250). Logs and
 //! errors contain no address or password: their readers must not learn the destination.
 
+pub(crate) mod heartbeat;
 pub(crate) mod mail;
 mod secret;
 mod webhook;

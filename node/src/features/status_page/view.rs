@@ -8,7 +8,7 @@ use stead_proto::admin::Status;
 use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::incident_text::IncidentText;
 use stead_proto::inventory::serves;
-use stead_proto::limits::{DAY_MS, PATIENCE};
+use stead_proto::limits::DAY_MS;
 use stead_proto::report::Report;
 
 pub(super) const DAYS_SHOWN: u64 = 90;
@@ -78,13 +78,15 @@ impl View {
 }
 
 fn condition(status: &Status, events: &[Event]) -> Condition {
-    let of_peers = status.peers.iter().filter_map(|peer| peer.report.as_ref());
-    let fresh = of_peers.filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms()).map(|(_, report)| report);
-    let reports: Vec<&Report> = fresh.chain([&status.own]).collect();
+    let reports = status.fresh_reports();
+    // The main page must fail for longer than a restart takes.
+    let is_down = |report: &Report, name| {
+        report.has_bad_pages(name) && report.pages.get(name).is_some_and(|seen| seen.down_ms().is_some())
+    };
     let endpoints = &status.state.site.endpoints;
-    let served = endpoints
-        .iter()
-        .filter(|(name, spec)| reports.iter().any(|report| report.holds(name) && serves(report, spec)));
+    let served = endpoints.iter().filter(|(name, spec)| {
+        reports.iter().any(|report| report.holds(name) && serves(report, spec) && !is_down(report, *name))
+    });
     let is_impaired =
         events.iter().any(|event| event.until_unix_ms.is_none() && event.impact == Impact::Partial);
     match served.count() {
@@ -101,7 +103,7 @@ fn impact(incident: &Incident) -> Option<Impact> {
     };
     if matches!(incident.matter, IncidentKind::Vacant(_) | IncidentKind::ErrorPage(_)) {
         Some(Impact::Unavailable)
-    } else if matches!(incident.matter, IncidentKind::DatabaseDown(_))
+    } else if matches!(incident.matter, IncidentKind::DatabaseDown(_) | IncidentKind::Pages(_))
         || has(|text| matches!(text, IncidentText::RoutingFailed { .. }))
     {
         Some(Impact::Partial)

@@ -186,6 +186,30 @@ pub(super) const METRICS: &[Metric] = &[
         },
     ),
     gauge(
+        "stead_endpoint_working",
+        "Whether the node serves the endpoint with healthy services and working pages.",
+        |status, take| {
+            let site = &status.state.site;
+            site.endpoints.keys().for_each(|name| {
+                take(&[("endpoint", name.as_str())], status.own.serves_visitors(site, name).into())
+            });
+        },
+    ),
+    gauge(
+        "stead_page_ok",
+        "Whether the page works on the node and is like the holder's. Absent until it was fetched.",
+        |status, take| {
+            for (endpoint, seen) in &status.own.pages {
+                for page in seen.pages.iter().filter(|page| page.fetches > 0) {
+                    take(
+                        &[("endpoint", endpoint.as_str()), ("url", &page.url)],
+                        page.problem.is_none().into(),
+                    );
+                }
+            }
+        },
+    ),
+    gauge(
         "stead_service_healthy",
         "Whether the service is healthy on the node. Absent until enough health checks have run.",
         |status, take| {

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 9;
+const NEWEST: u8 = 10;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -258,6 +258,17 @@ pub const ADDED: &[Added] = &[
     Added { version: 9, to: "FilesSeen", name: "is_held" },
     Added { version: 9, to: "FilesSeen", name: "answer" },
     Added { version: 9, to: "Ledger", name: "locations" },
+    Added { version: 10, to: "Site", name: "pages" },
+    Added { version: 10, to: "Site", name: "heartbeats" },
+    Added { version: 10, to: "Report", name: "pages" },
+    Added { version: 10, to: "UpkeepSeen", name: "pings" },
+    Added { version: 10, to: "IncidentKind", name: "Pages" },
+    Added { version: 10, to: "IncidentKind", name: "Standby" },
+    Added { version: 10, to: "IncidentText", name: "PageProblem" },
+    Added { version: 10, to: "IncidentText", name: "PagesWork" },
+    Added { version: 10, to: "IncidentText", name: "PagesUnchecked" },
+    Added { version: 10, to: "Cause", name: "PageFailed" },
+    Added { version: 10, to: "Forecast", name: "stores" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

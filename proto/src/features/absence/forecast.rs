@@ -1,5 +1,7 @@
 //! What may run out or expire on one server. Only `stead away` reads it; no decision of the mesh depends on it.
 
+use super::stores::Store;
+use crate::codec::versions::is_default;
 use crate::limits::DAY_MS;
 use alloc::{string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
@@ -14,6 +16,9 @@ pub struct Forecast {
     pub secrets: Vec<SecretFile>,
     /// What its application presents on the TLS ports.
     pub certificates: Vec<ServedCertificate>,
+    /// The places in which its applications keep data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stores: Vec<Store>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

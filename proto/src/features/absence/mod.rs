@@ -4,6 +4,7 @@ pub mod forecast;
 pub(crate) mod observed;
 pub(crate) mod planner;
 mod state;
+pub mod stores;
 
 use crate::id::Name;
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,7 @@
 //! sender's signed [`Delivery`]; until then the leader retries. If the sender is isolated soon afterwards,
 //! the notification is sent again, because its claim may be false.
 
+pub mod heartbeat;
 pub(crate) mod outbox;
 mod planned;
 pub mod spec;

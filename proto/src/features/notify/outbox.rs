@@ -5,7 +5,8 @@
 //! sends nothing. Many simultaneous incidents are combined in one message. A failed delivery is retried with
 //! backoff for as long as the incident is stored.
 //!
-//! One of two voters that serves alone has no leader and cannot commit. It sends one notification by itself.
+//! Without a majority there is no leader, and nothing can be committed. One of the remaining nodes then sends one notification
+//! by itself.
 //!
 //! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
@@ -14,7 +15,7 @@ use crate::command::Command;
 use crate::features::notify::{
     Delivery, Notification, PendingNotification, Phase, RecipientSeen, Undelivered,
 };
-use crate::id::Name;
+use crate::id::{Name, NodeId};
 use crate::incident::{IncidentKind, Urgency};
 use crate::limits::{NOTIFY_AFTER, NOTIFY_QUIET, NOTIFY_RETRY_MAX, NOTIFY_RETRY_MIN};
 use crate::mesh::{Context, Effect, Now, Task};
@@ -41,6 +42,8 @@ const BREAK_IN_AFTER: Span = Span::from_ms(500);
 
 /// How long the other of two voters may be silent before a notification. A reboot takes less.
 const ALONE_AFTER: Span = Span::from_ms(120_000);
+/// The same for a majority, without which the site is offline.
+const NO_MAJORITY_AFTER: Span = Span::from_ms(60_000);
 
 /// The delivery state of one recipient.
 #[derive(Debug, Default)]
@@ -57,7 +60,7 @@ struct Recipient {
     alone: Alone,
 }
 
-/// The state of the notification that this node serves alone.
+/// The state of the notification that this node has no majority.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Alone {
     #[default]
@@ -105,7 +108,7 @@ impl Outbox {
         }
     }
 
-    /// Notifies once that this node serves without the other of two voters.
+    /// Notifies once that this node has no majority.
     pub(crate) fn send_if_alone(
         &mut self,
         context: Context<'_>,
@@ -115,29 +118,38 @@ impl Outbox {
         out: &mut Vec<Effect>,
     ) {
         let Context { me, state, peer_table, .. } = context;
-        let config = &state.config;
-        let Some(other) = config.voters.iter().find(|voter| **voter != me) else { return };
-        let heard = peer_table.heard(*other).unwrap_or(started);
-        if !config.may_hold_alone(me) || now.since(heard) < ALONE_AFTER {
+        let heard = |node: NodeId| if node == me { now } else { peer_table.heard(node).unwrap_or(started) };
+        let serves_alone = is_serving && state.config.may_hold_alone(me);
+        let is_silent = |node: NodeId| {
+            now.since(heard(node)) >= if serves_alone { ALONE_AFTER } else { NO_MAJORITY_AFTER }
+        };
+        let voters = &state.config.voters;
+        let silent: Vec<NodeId> = voters.iter().copied().filter(|voter| is_silent(*voter)).collect();
+        if voters.len() - silent.len() >= state.config.majority() {
             let told = self.0.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
             return told.for_each(|recipient| recipient.alone = Alone::Unsent);
         }
+        // Of the nodes that hear each other, the first speaks for all.
+        if !serves_alone && context.peers().any(|peer| peer < me && !is_silent(peer)) {
+            return;
+        }
+        let since = silent.iter().map(|node| heard(*node)).max().unwrap_or(started);
         for (to, channel) in &state.site.notify {
             let recipient = self.0.entry(to.clone()).or_default();
-            if !is_serving || recipient.alone != Alone::Unsent || recipient.is_busy(now) {
+            if recipient.alone != Alone::Unsent || recipient.is_busy(now) {
                 continue;
             }
             recipient.alone = Alone::Sending;
-            let (me, other) = (state.name_of(me), state.name_of(*other));
+            let silent: Vec<String> = silent.iter().map(|node| state.name_of(*node)).collect();
+            let (me, silent) = (state.name_of(me), silent.join(", "));
+            let (title, text) =
+                if serves_alone { serving_alone(&me, &silent) } else { without_majority(&me, &silent) };
             out.push(Effect::Task(Task::Notify(Box::new(Notification {
                 to: to.clone(),
                 channel: channel.clone(),
-                key: format!("{}-alone-{}", short_cluster(state), heard.as_ns()),
-                title: format!("{me} serves alone: {other} does not answer"),
-                text: format!(
-                    "The site is served, but it goes offline if {me} or its agent restarts.\n\
-                     Start {other} again. If it is lost for good, run `stead recover`.\n"
-                ),
+                key: format!("{}-alone-{}", short_cluster(state), since.as_ns()),
+                title,
+                text,
                 urgent: true,
             }))));
         }
@@ -234,6 +246,24 @@ impl Recipient {
         let Some(first) = due.first().map(|one| &one.incident.matter) else { return Vec::new() };
         due.iter().copied().filter(|one| one.incident.matter == *first).collect()
     }
+}
+
+/// The title and the text.
+fn serving_alone(me: &str, other: &str) -> (String, String) {
+    let text = format!(
+        "The site is served, but it goes offline if {me} or its agent restarts.\n\
+         Start {other} again. If it is lost for good, run `stead recover`.\n"
+    );
+    (format!("{me} serves alone: {other} does not answer"), text)
+}
+
+/// The title and the text.
+fn without_majority(me: &str, silent: &str) -> (String, String) {
+    let text = format!(
+        "{me} has heard nothing from {silent} for a minute. Unless only the network between them has failed, the site is offline.\n\
+         Run `stead status`, and start the silent servers again. If they are lost for good, run `stead recover`.\n"
+    );
+    (format!("the site may be offline: {me} has no majority"), text)
 }
 
 fn short_cluster(state: &State) -> String {

@@ -68,15 +68,7 @@ pub(crate) fn check(recipients: &BTreeMap<Name, Channel>) -> Vec<SettingError> {
             |key: &str, text: String| errors.push(SettingError { key: format!("notify.{name}.{key}"), text });
         match channel {
             Channel::Webhook { url, style } => {
-                check_secret(url, "webhook", &mut report_error);
-                if let Secret::Here(url) = url
-                    && !(url.starts_with("https://") || url.starts_with("http://"))
-                {
-                    report_error(
-                        "webhook",
-                        "begin it with https://, or with http:// for a server of your own".into(),
-                    );
-                }
+                check_url(url, "webhook", &mut report_error);
                 if let Style::Telegram(chat) = style {
                     check_text(chat, "chat", &mut report_error);
                 }
@@ -108,6 +100,15 @@ pub(crate) fn check(recipients: &BTreeMap<Name, Channel>) -> Vec<SettingError> {
         }
     }
     errors
+}
+
+pub(super) fn check_url(url: &Secret, key: &str, report_error: &mut impl FnMut(&str, String)) {
+    check_secret(url, key, report_error);
+    if let Secret::Here(url) = url
+        && !(url.starts_with("https://") || url.starts_with("http://"))
+    {
+        report_error(key, "begin it with https://, or with http:// for a server of your own".into());
+    }
 }
 
 fn check_secret(secret: &Secret, key: &str, report_error: &mut impl FnMut(&str, String)) {

@@ -75,9 +75,7 @@ impl Mesh {
         self.transfer_leadership_if_due(now.at, out);
         self.check_leader_progress(now, out);
         self.reload_if_diverged(now.at, out);
-        let (started, is_serving) = (self.started, !self.serving().is_empty());
-        let (context, features) = self.context_and_features();
-        features.outbox.send_if_alone(context, now.at, started, is_serving, out);
+        self.notify_if_alone(now.at, out);
         // This matters most without a majority: two of four voters may have voted for a losing candidate in a
         // higher term. Neither half can elect a leader, and a leader never campaigns.
         if self.raft.leader == Some(self.me) {

@@ -2,6 +2,7 @@
 
 use super::records::Records;
 use crate::config::Confirmation;
+use crate::features::pages;
 use crate::id::{Name, NodeId};
 use crate::inventory;
 use crate::lease::{self, Lease, Output, Readiness, View};
@@ -289,6 +290,7 @@ impl Mesh {
             && !self.is_unable_to_route(name)
             && !self.has_bad_data()
             && !self.lacks_data()
+            && (self.leases.serving.contains_key(name) || !pages::observed::goes_last(self.context(), name))
         {
             Readiness::Ready
         } else {
@@ -356,11 +358,13 @@ impl Mesh {
     /// The first ready successor, if this node is not ready and not about to recover.
     fn better_holder(&self, now: Instant, name: &Name) -> Option<NodeId> {
         let (spec, plan) = self.state.endpoint(name)?;
+        let has_bad_pages = |node: &NodeId| {
+            self.peer_table.last_report(*node).is_some_and(|report| report.has_bad_pages(name))
+        };
         let others = || {
-            plan.into_iter()
-                .flat_map(|plan| &plan.seats)
-                .map(|seat| seat.node)
-                .filter(|node| *node != self.me)
+            let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
+            let seats = seats.filter(|node| *node != self.me);
+            seats.clone().filter(|node| !has_bad_pages(node)).chain(seats.filter(has_bad_pages))
         };
         let ready =
             |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
@@ -377,10 +381,12 @@ impl Mesh {
             // A check from before this node was the holder may end late, and says nothing about the route.
             let has_tried = self.leases.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
             let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.has_bad_data();
-            let better = if is_impaired { others().find(fit) } else { None };
+            let has_better_pages = |node: &NodeId| self.features.pages.are_better_on(name, *node);
+            let better = others().find(|node| (is_impaired || has_better_pages(node)) && fit(node));
             // If this server forwards, the next holder gets visitors even without a working token.
-            let needs_no_token = self.has_bad_data() && spec.forward.is_some();
-            return if needs_no_token { better.or_else(|| others().find(has_data)) } else { better };
+            let needs_no_token =
+                |node: &NodeId| spec.forward.is_some() && (self.has_bad_data() || has_better_pages(node));
+            return better.or_else(|| others().find(|node| needs_no_token(node) && has_data(node)));
         }
         let leaving = self.readiness(name) == Readiness::Never;
         others()

@@ -17,6 +17,7 @@ use stead_deploy::lab::{Family, LabHost, namespace::Namespace};
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::features::forwarding::{Activity, Forward};
+use stead_proto::features::pages::spec::PagesSpec;
 use stead_proto::order::Act;
 use stead_proto::report::{Report, ServiceSeen};
 
@@ -52,7 +53,9 @@ impl ForwardingLab {
         let mut lab =
             Self { mesh: NamedMesh::begin(&spec, Kind::Bind, "")?, directory, forwards: forward.is_some() };
         lab.stage().change_site(|site| {
-            for spec in site.endpoints.values_mut() {
+            for (name, spec) in &mut site.endpoints {
+                // The tests count connections, and nothing listens on the free ports.
+                site.pages.insert(name.clone(), PagesSpec { paths: Vec::new(), ..PagesSpec::default() });
                 spec.ports.extend(FREE_PORTS);
                 spec.forward.clone_from(&forward);
             }

@@ -1,0 +1,106 @@
+//! The pages of a mesh and their problems, from the reports of its servers.
+
+use super::json::Page;
+use crate::agreement::{Agreement, node_name};
+use crate::words::{list, terminal_safe};
+use std::collections::{BTreeMap, BTreeSet};
+use stead_proto::features::pages::fetch::Certificate;
+use stead_proto::features::pages::problem::Problem;
+use stead_proto::features::pages::{PageSeen, PagesSeen};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::PATIENCE;
+use stead_proto::report::{Report, serves};
+
+/// The pages of one endpoint on one server that may serve it.
+pub(crate) struct OnServer<'a> {
+    pub(crate) endpoint: &'a Name,
+    pub(crate) report: &'a Report,
+    pub(crate) seen: &'a PagesSeen,
+}
+
+/// By endpoint, and then by server. A server with a failing service fetches nothing, and is left out.
+pub(crate) fn on_servers<'a>(agreement: &Agreement<'a>) -> Vec<OnServer<'a>> {
+    let Some(state) = agreement.state() else { return Vec::new() };
+    let fresh = |node: NodeId| agreement.report_of(node).filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms());
+    let reports: Vec<&Report> =
+        state.candidates().into_iter().filter_map(fresh).map(|(_, report)| report).collect();
+    let mut all = Vec::new();
+    for (endpoint, spec) in &state.site.endpoints {
+        let healthy = reports.iter().filter(|report| serves(report, spec));
+        all.extend(
+            healthy
+                .filter_map(|report| Some(OnServer { endpoint, report, seen: report.pages.get(endpoint)? })),
+        );
+    }
+    all
+}
+
+pub(crate) fn pages(agreement: &Agreement<'_>) -> Vec<Page> {
+    let mut all = Vec::new();
+    for OnServer { endpoint, report, seen } in on_servers(agreement) {
+        all.extend(seen.pages.iter().map(|page| {
+            let content = page.look.as_ref().and_then(|look| look.content.as_ref());
+            Page {
+                endpoint: endpoint.to_string(),
+                node: node_name(agreement, report.from),
+                url: terminal_safe(&page.url),
+                state: state_of(page),
+                status: content.map(|content| content.status),
+                title: content.and_then(|content| content.title.as_deref()).map(terminal_safe),
+                bytes: content.and_then(|content| content.bytes),
+                certificate_trusted: page
+                    .look
+                    .as_ref()
+                    .and_then(|look| look.certificate)
+                    .map(|it| it == Certificate::Valid),
+                problem: page.problem.as_ref().map(|problem| terminal_safe(&problem.to_string())),
+            }
+        }));
+    }
+    all
+}
+
+fn state_of(page: &PageSeen) -> &'static str {
+    match (&page.problem, &page.look) {
+        (Some(problem), _) if problem.is_failure() => "fails",
+        (Some(Problem::Blocked | Problem::NotForwarded), _) => "unreachable",
+        (Some(_), _) => "differs",
+        (None, Some(look)) if page.fetches > 0 && look.content.is_some() => "ok",
+        (None, Some(_)) if page.fetches > 0 => "open",
+        (None, _) => "unknown",
+    }
+}
+
+/// The problems that have lasted, each with its remedy. Servers with the same problem share a line.
+pub(crate) fn problems(agreement: &Agreement<'_>) -> Vec<String> {
+    let all = on_servers(agreement);
+    let mut servers: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
+    for OnServer { endpoint, report, seen } in &all {
+        // The clock of a standby stands still while the holder fails too.
+        let of_holder =
+            all.iter().filter(|other| other.endpoint == *endpoint && other.report.holds(endpoint));
+        let lasting =
+            of_holder.flat_map(|holder| holder.seen.confirmed_problems()).chain(seen.confirmed_problems());
+        let urls: BTreeSet<&str> = lasting.map(|(page, _)| page.url.as_str()).collect();
+        for (page, problem) in seen.problems().filter(|(page, _)| urls.contains(page.url.as_str())) {
+            servers
+                .entry((describe(page, problem), problem.remedy()))
+                .or_default()
+                .push(node_name(agreement, report.from));
+        }
+    }
+    servers
+        .into_iter()
+        .map(|((what, remedy), servers)| format!("On {}, {what}. {remedy}.", list(&servers)))
+        .collect()
+}
+
+pub(crate) fn describe(page: &PageSeen, problem: &Problem) -> String {
+    terminal_safe(&format!("{} {problem}", page.url))
+}
+
+/// Whether every server has fetched its pages often enough, and has no problem that is too new to count.
+pub(crate) fn are_decided(agreement: &Agreement<'_>) -> bool {
+    let is_decided = |it: &OnServer<'_>| it.seen.is_checked() && it.seen.problems().next().is_none();
+    !problems(agreement).is_empty() || on_servers(agreement).iter().all(is_decided)
+}
