@@ -102,13 +102,18 @@ impl Machine {
 
     /// Shuts it down in order, and boots it again.
     pub(crate) fn reboot(&mut self) -> anyhow::Result<()> {
-        // The shutdown may end the command itself, so only its effect counts.
-        self.shell()?.command("systemctl").args(["poweroff", "--no-block"]).status()?;
+        self.begin_shutdown()?;
         self.wait_until_off()?;
         self.boot()
     }
 
-    fn wait_until_off(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn begin_shutdown(&self) -> anyhow::Result<()> {
+        // The shutdown may end the command itself, so only its effect counts.
+        self.shell()?.command("systemctl").args(["poweroff", "--no-block"]).status()?;
+        Ok(())
+    }
+
+    pub(crate) fn wait_until_off(&mut self) -> anyhow::Result<()> {
         let Some(mut running) = self.running.take() else { return Ok(()) };
         until(&format!("{} is off", self.name), BOOT_SECONDS_MAX, || {
             running.container.try_wait()?.context("it runs")

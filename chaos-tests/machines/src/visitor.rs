@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(250);
+const SLOW_PAGE: Duration = Duration::from_secs(1);
 /// More than an hour's worth.
 const VISITS_MAX: usize = 20_000;
 /// So many good visits in a row show that the site works.
@@ -26,6 +27,13 @@ pub(crate) struct Visit {
     result: Result<String, String>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Habit {
+    ReadsAndWrites,
+    /// Reloads after three seconds, so that one request to a lost server does not count as a long outage.
+    ReadsImpatiently,
+}
+
 /// Visits until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Visitor {
@@ -37,9 +45,13 @@ pub(crate) struct Visitor {
 
 impl Visitor {
     pub(crate) fn start(laptop: &Laptop, site: &'static Site) -> Self {
+        Self::with_habit(laptop, site, Habit::ReadsAndWrites)
+    }
+
+    pub(crate) fn with_habit(laptop: &Laptop, site: &'static Site, habit: Habit) -> Self {
         let (sender, news) = mpsc::channel();
         let shell = laptop.shell.clone();
-        thread::spawn(move || keep_visiting(&shell, site, &sender));
+        thread::spawn(move || keep_visiting(&shell, site, habit, &sender));
         Self { news, visits: Vec::new(), reported: 0 }
     }
 
@@ -62,8 +74,8 @@ impl Visitor {
     pub(crate) fn report(&mut self, during: &str) -> Vec<String> {
         let visits = self.visits.get(self.reported..).unwrap_or_default();
         // A pause may have begun with the last visit before these.
-        let pause = longest_pause(self.visits.get(self.reported.saturating_sub(1)..).unwrap_or_default())
-            .as_secs_f64();
+        let pause = pauses(self.visits.get(self.reported.saturating_sub(1)..).unwrap_or_default()).max();
+        let pause = pause.unwrap_or_default().as_secs_f64();
         self.reported = self.visits.len();
         let failures: Vec<String> = visits.iter().filter_map(|visit| visit.result.clone().err()).collect();
         println!(
@@ -72,6 +84,11 @@ impl Visitor {
             visits.len()
         );
         failures
+    }
+
+    /// The sum of all times between two answers that were longer than a slow page.
+    pub(crate) fn downtime(&self) -> Duration {
+        pauses(&self.visits).filter(|pause| *pause > SLOW_PAGE).map(|pause| pause - PAUSE).sum()
     }
 
     /// Fails if a request has failed since the last report, or if another server answers now.
@@ -97,11 +114,14 @@ impl Visitor {
     }
 }
 
-fn keep_visiting(shell: &Shell, site: &Site, visits: &Sender<Visit>) {
+fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit>) {
     for number in 0..VISITS_MAX {
-        let (begun, text) = (Instant::now(), (number % 2 == 1).then(|| format!("text-{number}")));
-        let result =
-            request(shell, site, text.as_deref()).map_err(|error| format!("request {number}: {error:#}"));
+        let (begun, text) = (
+            Instant::now(),
+            (number % 2 == 1 && habit == Habit::ReadsAndWrites).then(|| format!("text-{number}")),
+        );
+        let result = request(shell, site, habit, text.as_deref())
+            .map_err(|error| format!("request {number}: {error:#}"));
         if visits.send(Visit { begun, ended: Instant::now(), text, result }).is_err() {
             return;
         }
@@ -110,7 +130,7 @@ fn keep_visiting(shell: &Shell, site: &Site, visits: &Sender<Visit>) {
 }
 
 /// Writes `text`, or reads the front page. Returns the server that answered.
-fn request(shell: &Shell, site: &Site, text: Option<&str>) -> anyhow::Result<String> {
+fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyhow::Result<String> {
     let mut curl = shell.command("curl");
     curl.args([
         "--silent",
@@ -120,7 +140,7 @@ fn request(shell: &Shell, site: &Site, text: Option<&str>) -> anyhow::Result<Str
         "--connect-timeout",
         "4",
         "--max-time",
-        "30",
+        if habit == Habit::ReadsImpatiently { "3" } else { "30" },
     ]);
     curl.args(["--write-out", "\n%{http_code} %header{x-server}"]);
     match text {
@@ -139,8 +159,8 @@ fn request(shell: &Shell, site: &Site, text: Option<&str>) -> anyhow::Result<Str
     Ok(server.into())
 }
 
-fn longest_pause(visits: &[Visit]) -> Duration {
-    let answers: Vec<Instant> =
-        visits.iter().filter(|visit| visit.result.is_ok()).map(|visit| visit.ended).collect();
-    answers.iter().zip(answers.iter().skip(1)).map(|(one, next)| *next - *one).max().unwrap_or_default()
+/// The times between two answers.
+fn pauses(visits: &[Visit]) -> impl Iterator<Item = Duration> {
+    let answers = || visits.iter().filter(|visit| visit.result.is_ok()).map(|visit| visit.ended);
+    answers().zip(answers().skip(1)).map(|(one, next)| next - one)
 }

@@ -3,13 +3,15 @@
 mod data;
 mod everyday;
 mod mistakes;
+mod outages;
 mod readme;
 mod recovery;
+mod standby;
 mod stock_kernel;
 
 use crate::image::{Debian, Image, SERVER};
 use crate::laptop;
-use crate::sites::{SHOP, WORDPRESS};
+use crate::sites::{SHOP, THREE_APPLICATIONS, WORDPRESS};
 use crate::world::World;
 
 #[derive(Debug)]
@@ -136,6 +138,30 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "The guide for the loss of all servers, word for word",
         WITH_SHOP,
         recovery::lose_all_servers,
+    ),
+    on_trixie(
+        "standby",
+        "Twelve differently broken standbys, and what `stead away` says",
+        WITH_WORDPRESS,
+        standby::break_standbys,
+    ),
+    on_trixie(
+        "ordinary-life",
+        "Thirty minutes of WordPress, MediaWiki and DokuWiki raise no alarm",
+        &[laptop::IMAGE, THREE_APPLICATIONS.image, SERVER],
+        standby::live_ordinarily,
+    ),
+    on_trixie(
+        "downtime",
+        "Five kinds of outage: the report's downtime beside a visitor's",
+        WITH_WORDPRESS,
+        outages::count_downtime,
+    ),
+    on_trixie(
+        "alarms",
+        "Pings to a monitor stop with the site, and the last server calls for help",
+        WITH_SHOP,
+        outages::raise_alarms,
     ),
     Scenario {
         name: "late-token",

@@ -43,6 +43,18 @@ pub(crate) const WORDPRESS: Site = Site {
     uploads: "/var/lib/wordpress/wp-content/uploads",
 };
 
+/// The same, with Debian's MediaWiki and DokuWiki beside it.
+pub(crate) const THREE_APPLICATIONS: Site = Site {
+    image: Image {
+        name: "three-applications",
+        packages: "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree mediawiki dokuwiki",
+    },
+    install: concat!(include_str!("wordpress.sh"), include_str!("wikis.sh")),
+    use_relay: "sed -i \"s/'localhost'/'127.0.0.1:6432'/\" /etc/wordpress/config-www.example.org.php
+        echo '$wgDBserver = \"127.0.0.1:6432\";' >> /etc/mediawiki/LocalSettings.php; systemctl reload 'php*-fpm.service'",
+    ..WORDPRESS
+};
+
 /// A Django application, on PostgreSQL.
 pub(crate) const SHOP: Site = Site {
     image: Image {
