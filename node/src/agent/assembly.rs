@@ -210,7 +210,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
         history_file: history_file.clone(),
         recoveries: recovery_sender,
         links: parts.links.clone(),
-        data_dir: parts.data_dir,
+        data_dir: parts.data_dir.clone(),
     };
     let inbox = Inbox {
         consensus: consensus.clone(),
@@ -250,6 +250,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
         pages: Pages::new(parts.links.tls_keys.clone()),
         links: parts.links,
         identity: parts.identity,
+        data_dir: parts.data_dir,
         history_file,
         memories,
         stored_isolations,

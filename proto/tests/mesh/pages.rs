@@ -36,7 +36,10 @@ fn bad_gateway() -> Response {
 
 fn show(world: &mut World, nodes: &[NodeId], response: &Response) {
     for node in nodes {
-        world.outside.pages.insert(*node, Ok(Answer { certificate: None, response: Some(response.clone()) }));
+        world
+            .outside
+            .pages
+            .insert(*node, Ok(Answer { response: Some(response.clone()), ..Answer::default() }));
     }
 }
 
@@ -70,6 +73,13 @@ fn page_incidents(world: &World) -> usize {
     count(world, |kind| matches!(kind, IncidentKind::Pages(_) | IncidentKind::Standby(..)))
 }
 
+fn requests_in_a_minute(world: &mut World, nodes: [NodeId; 2]) -> [usize; 2] {
+    world.outside.fetches.clear();
+    world.run_ms(MINUTE_MS);
+    let requests = || world.outside.fetches.iter().filter(|(_, fetch)| fetch.route == Route::Here);
+    nodes.map(|node| requests().filter(|(from, _)| *from == node).count())
+}
+
 #[test]
 fn a_standby_with_another_site_is_named_and_goes_last() {
     let (mut world, [holder, wrong, right]) = blogging();
@@ -86,7 +96,8 @@ fn a_standby_with_another_site_is_named_and_goes_last() {
 
 #[test]
 fn a_holder_whose_page_fails_hands_over_to_a_server_with_the_same_site() {
-    for failure in [bad_gateway(), response(404, "Not Found", 150), response(200, "", 0)] {
+    let gone = [response(404, "Not Found", 150), response(403, "Forbidden", 150), response(200, "", 0)];
+    for failure in gone.into_iter().chain([bad_gateway()]) {
         let (mut world, [holder, wrong, right]) = blogging();
         show(&mut world, &[wrong], &welcome());
         show(&mut world, &[holder], &failure);
@@ -224,13 +235,7 @@ fn a_port_that_is_closed_from_outside_counts_only_if_the_holders_is_open() {
 #[test]
 fn requests_are_few_and_a_standby_with_sqlite_gets_none() {
     let (mut world, all @ [holder, standby, _]) = blogging();
-    let requests_in_a_minute = |world: &mut World| {
-        world.outside.fetches.clear();
-        world.run_ms(MINUTE_MS);
-        let requests = || world.outside.fetches.iter().filter(|(_, fetch)| fetch.route == Route::Here);
-        [holder, standby].map(|node| requests().filter(|(from, _)| *from == node).count())
-    };
-    assert!(matches!(requests_in_a_minute(&mut world), [10..=12, 3..=4]));
+    assert!(matches!(requests_in_a_minute(&mut world, [holder, standby]), [10..=12, 3..=4]));
     let on = all.map(|node| crate::world::member(node.0).name).into();
     let sqlite = FilesSpec {
         kind: FilesKind::Sqlite { endpoint: www() },
@@ -239,7 +244,7 @@ fn requests_are_few_and_a_standby_with_sqlite_gets_none() {
         every_ms: 5_000,
     };
     change_site(&mut world, |site| drop(site.files.insert(www(), sqlite)));
-    assert!(matches!(requests_in_a_minute(&mut world), [10..=12, 0]));
+    assert!(matches!(requests_in_a_minute(&mut world, [holder, standby]), [10..=12, 0]));
 }
 
 #[test]
@@ -258,4 +263,29 @@ fn the_history_counts_the_time_in_which_the_page_failed() {
     world.run_ms(20_000);
     let counted_ms = world.node(observer).unserved_ms - before_ms;
     assert!((27_000..=35_000).contains(&counted_ms), "{counted_ms}");
+}
+
+#[test]
+fn a_front_page_that_is_gone_still_fails_after_the_agents_have_restarted() {
+    for gone in [response(404, "Not Found", 150), response(403, "Forbidden", 150), response(200, "", 0)] {
+        let (mut world, all) = blogging();
+        let answer = Answer { response: Some(gone.clone()), has_been_a_page: true, ..Answer::default() };
+        world.outside.pages.extend(all.map(|node| (node, Ok(answer.clone()))));
+        for node in all {
+            shut_down(&mut world, node, Event::Restart);
+            world.run_ms(1_000);
+            world.boot(node);
+            world.run_ms(5_000);
+        }
+        world.run_ms(90_000);
+        assert!(open_line(&world, &IncidentKind::Pages(www())).is_some(), "{gone:?}");
+    }
+}
+
+#[test]
+fn a_page_that_fails_everywhere_for_long_is_fetched_at_the_usual_rate() {
+    let (mut world, all @ [holder, standby, _]) = blogging();
+    show(&mut world, &all, &bad_gateway());
+    world.run_ms(2 * MINUTE_MS);
+    assert!(matches!(requests_in_a_minute(&mut world, [holder, standby]), [10..=12, 3..=4]));
 }

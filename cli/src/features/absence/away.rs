@@ -1,15 +1,15 @@
 //! Names the data that no other server would have after a takeover.
 
 use crate::commands::away::facts::{APPLY, Facts, Finding, group};
-use stead_proto::features::absence::stores::Store;
+use std::collections::BTreeSet;
+use stead_proto::features::absence::stores::{Store, uncovered};
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let state = facts.state;
     let uncovered = facts.forecasts.iter().flat_map(|(node, forecast)| {
-        let is_uncovered = |store: &&Store| {
-            state.members.get(node).is_some_and(|member| !store.is_covered(&state.site, &member.name))
-        };
-        forecast.stores.iter().filter(is_uncovered).map(|store| (*node, store))
+        let member = state.members.get(node);
+        let stores = member.map(|member| uncovered(&forecast.stores, &state.site, &member.name));
+        BTreeSet::from_iter(stores.into_iter().flatten()).into_iter().map(|store| (*node, store))
     });
     group(facts, uncovered).into_iter().map(|(store, servers)| finding(facts, store, &servers)).collect()
 }
@@ -41,8 +41,10 @@ fn finding(facts: &Facts<'_>, store: &Store, servers: &str) -> Finding {
             text(format!("the SQLite database {path}")),
             if_needed("sqlite"),
         ),
-        Store::Volume(path) => {
-            Finding::advice("uncovered-data", text(format!("the Docker volume {path}")), if_needed("path"))
-        }
+        Store::Volume(path) => Finding::advice(
+            "uncovered-data",
+            text(format!("the whole Docker volume {path}")),
+            if_needed("path"),
+        ),
     }
 }

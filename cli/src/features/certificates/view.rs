@@ -5,7 +5,6 @@ use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::features::certificates::renewal::Rank;
 use stead_proto::id::Name;
-use stead_proto::limits::PATIENCE;
 use stead_proto::roster::Member;
 
 pub(crate) fn certificates(agreement: &Agreement<'_>) -> Vec<Certificate> {
@@ -16,8 +15,8 @@ pub(crate) fn certificates(agreement: &Agreement<'_>) -> Vec<Certificate> {
 }
 
 fn at(agreement: &Agreement<'_>, member: &Member, name: &Name) -> Certificate {
-    let report = agreement.report_of(member.id).filter(|(age_ms, _)| *age_ms <= PATIENCE.as_ms());
-    let seen = report.and_then(|(_, report)| report.certificates.iter().find(|seen| seen.name == *name));
+    let report = agreement.recent_report_of(member.id);
+    let seen = report.and_then(|report| report.certificates.iter().find(|seen| seen.name == *name));
     Certificate {
         name: name.to_string(),
         node: member.name.to_string(),

@@ -5,13 +5,9 @@ use crate::agreement::{Agreement, node_name};
 use crate::words::list;
 use stead_proto::features::forwarding::{Activity, ForwarderSeen};
 use stead_proto::id::NodeId;
-use stead_proto::limits::PATIENCE;
 
 pub(crate) fn forwarders(agreement: &Agreement<'_>) -> Vec<Forwarder> {
-    let fresh = |node: NodeId| {
-        let (_, report) = agreement.report_of(node).filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms())?;
-        Some((node, report.forwarder.as_ref()?))
-    };
+    let fresh = |node: NodeId| Some((node, agreement.recent_report_of(node)?.forwarder.as_ref()?));
 
     let forwarder = |(node, seen): (NodeId, &ForwarderSeen)| {
         let Activity { ref connected, open, sent, received, failed, limited, bytes } = seen.activity;

@@ -3,7 +3,7 @@
 use super::view::{OnServer, describe, on_servers, problems};
 use crate::commands::away::facts::{APPLY, Facts, Finding};
 use stead_proto::features::pages::fetch::Certificate;
-use stead_proto::features::pages::{PagesSeen, SINCE};
+use stead_proto::features::pages::{PageSeen, PagesSeen, SINCE};
 use stead_proto::report::serves;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
@@ -58,6 +58,16 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
                 "pages",
                 format!("As a standby, {node} does not fetch the pages of {endpoint}."),
                 fix,
+            ));
+        }
+        let mut fetched = looks().filter(|(_, look)| look.content.is_some()).map(|(page, _)| page).peekable();
+        if report.holds(endpoint) && fetched.peek().is_some() && fetched.all(PageSeen::is_missing) {
+            found.push(Finding::blocking(
+                "pages",
+                format!("The front page of {endpoint} is empty or an error page."),
+                format!(
+                    "If the site has none, add one of its pages as `paths` under [pages.{endpoint}] {APPLY}."
+                ),
             ));
         }
         if report.holds(endpoint) && looks().any(|(_, look)| look.certificate == Some(Certificate::UnknownCa))

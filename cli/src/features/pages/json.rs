@@ -9,7 +9,8 @@ pub struct Page {
     pub node: String,
     /// Such as `https://www.example.org/`; `port 25` for a port that gets no request.
     pub url: String,
-    /// `ok`, `fails`, `differs`, `unreachable` (from outside), `open` (it accepts connections, and got no request), or `unknown`.
+    /// `ok`, `fails`, `differs`, `unreachable` (from outside), `open` (it accepts connections, and got no request),
+    /// `missing` (it has only ever been empty, or had status 403, 404 or 410), or `unknown`.
     pub state: &'static str,
     /// The status of the last response that was no failure.
     pub status: Option<u16>,

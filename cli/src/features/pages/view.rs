@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::features::pages::fetch::Certificate;
 use stead_proto::features::pages::problem::Problem;
 use stead_proto::features::pages::{PageSeen, PagesSeen};
-use stead_proto::id::{Name, NodeId};
-use stead_proto::limits::PATIENCE;
+use stead_proto::id::Name;
 use stead_proto::report::{Report, serves};
 
 /// The pages of one endpoint on one server that may serve it.
@@ -21,9 +20,8 @@ pub(crate) struct OnServer<'a> {
 /// By endpoint, and then by server. A server with a failing service fetches nothing, and is left out.
 pub(crate) fn on_servers<'a>(agreement: &Agreement<'a>) -> Vec<OnServer<'a>> {
     let Some(state) = agreement.state() else { return Vec::new() };
-    let fresh = |node: NodeId| agreement.report_of(node).filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms());
     let reports: Vec<&Report> =
-        state.candidates().into_iter().filter_map(fresh).map(|(_, report)| report).collect();
+        state.candidates().into_iter().filter_map(|node| agreement.recent_report_of(node)).collect();
     let mut all = Vec::new();
     for (endpoint, spec) in &state.site.endpoints {
         let healthy = reports.iter().filter(|report| serves(report, spec));
@@ -65,6 +63,7 @@ fn state_of(page: &PageSeen) -> &'static str {
         (Some(problem), _) if problem.is_failure() => "fails",
         (Some(Problem::Blocked | Problem::NotForwarded), _) => "unreachable",
         (Some(_), _) => "differs",
+        (None, _) if page.is_missing() => "missing",
         (None, Some(look)) if page.fetches > 0 && look.content.is_some() => "ok",
         (None, Some(_)) if page.fetches > 0 => "open",
         (None, _) => "unknown",
@@ -96,7 +95,7 @@ pub(crate) fn problems(agreement: &Agreement<'_>) -> Vec<String> {
 }
 
 pub(crate) fn describe(page: &PageSeen, problem: &Problem) -> String {
-    terminal_safe(&format!("{} {problem}", page.url))
+    terminal_safe(&page.describe(problem))
 }
 
 /// Whether every server has fetched its pages often enough, and has no problem that is too new to count.

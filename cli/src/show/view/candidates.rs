@@ -4,7 +4,6 @@ use crate::agreement::Agreement;
 use crate::features::pages;
 use crate::json::Candidate;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::limits::PATIENCE;
 use stead_proto::report::{NodeFault, Report, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::site::EndpointSpec;
@@ -59,7 +58,7 @@ pub(super) fn candidates(
 
 /// Why a node cannot serve an endpoint. A node that only this machine cannot reach still can.
 pub(crate) fn unfit(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
-    let heard_lately = agreement.report_of(member.id).is_some_and(|(age_ms, _)| age_ms <= PATIENCE.as_ms());
+    let heard_lately = agreement.recent_report_of(member.id).is_some();
     let mut reasons = against(agreement, member, spec);
     if heard_lately {
         reasons.retain(|reason| !reason.starts_with(SILENT));

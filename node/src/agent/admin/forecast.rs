@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stead_proto::features::absence::forecast::{Forecast, SecretFile, ServedCertificate};
-use stead_proto::features::notify::{Channel, Secret};
 use stead_proto::id::NodeId;
 use stead_proto::roster::bounded_text;
 use stead_proto::site::{Site, TLS_PORTS};
@@ -102,23 +101,8 @@ fn secret_files(state: &State, me: NodeId) -> Vec<SecretFile> {
 
 /// The files with secrets that the site expects on `node`.
 fn needed(state: &State, node: NodeId) -> BTreeSet<&str> {
-    let site = &state.site;
-    let is_named = |names: &[_]| state.members.get(&node).is_some_and(|member| names.contains(&member.name));
-    let mut paths = if state.is_server(node) { site.token_files() } else { BTreeSet::new() };
-    let fences = site.fence.iter().filter(|policy| is_named(&policy.by));
-    paths.extend(fences.flat_map(|policy| &policy.steps).map(|step| step.token_file.as_str()));
-    for spec in site.backups.values().filter(|spec| is_named(&spec.servers)) {
-        paths.extend([&spec.password_file].into_iter().chain(&spec.credentials_file).map(String::as_str));
-    }
-    paths.extend(locks::builder_accounts(state, node).map(|account| account.token_file.as_str()));
-    for channel in site.notify.values() {
-        if let Channel::Webhook { url: Secret::File(path), .. }
-        | Channel::Mail { login: Some((_, Secret::File(path))), .. } = channel
-        {
-            paths.insert(path);
-        }
-    }
-    paths
+    let member = state.members.get(&node);
+    member.map(|member| state.site.files_needed_on(&member.name, member.role)).unwrap_or_default()
 }
 
 /// On the builder: the copies of the tokens that a new server needs.
@@ -133,7 +117,11 @@ fn for_new_servers(state: &State, me: NodeId) -> Vec<SecretFile> {
         }];
     }
     let paths = state.trusted().filter(|node| *node != me).flat_map(|node| needed(state, node));
-    let names: BTreeSet<&str> = paths.filter_map(|path| path.rsplit('/').next()).collect();
+    // A CA's certificate is no secret, so the machine's image may have it.
+    let is_ca =
+        |path| state.site.certificates.values().any(|spec| spec.ca_root_file.as_deref() == Some(path));
+    let names: BTreeSet<&str> =
+        paths.filter(|path| !is_ca(*path)).filter_map(|path| path.rsplit('/').next()).collect();
     names.into_iter().map(|name| read(&format!("{directory}/{name}"))).collect()
 }
 

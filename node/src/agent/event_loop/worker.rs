@@ -1,5 +1,6 @@
 //! Runs the core's slow tasks, such as proposals, elections, membership changes and holding pages.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -48,6 +49,7 @@ pub(crate) struct Worker {
     pub(crate) links: Links,
     /// For logins to the other servers. `None` in simulations, which have no sshd and no web server.
     pub(crate) identity: Option<Identity>,
+    pub(crate) data_dir: PathBuf,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
@@ -202,8 +204,9 @@ impl Worker {
             return;
         }
         let (state, events) = (self.states.borrow().clone(), self.events.clone());
+        let data_dir = self.data_dir.clone();
         tokio::spawn(async move {
-            let result = pages::fetch(&state.site, &fetch).await;
+            let result = pages::fetch(&state.site, &fetch, &data_dir).await;
             let _ = events.send(Observation::Page(Box::new(Fetched { fetch, result })).into()).await;
         });
     }

@@ -51,20 +51,21 @@ pub(crate) fn find(root: &Path) -> Vec<Store> {
         {
             continue;
         }
-        stores.extend(server(&process, unit));
+        // With the container, so that two of one product stay two.
+        stores.extend(server(&process, unit).map(|store| (store, is_in_container.then(|| last.to_owned()))));
         if !is_in_container {
             stores.extend(
                 entries(&process.join("fd"))
                     .take(DESCRIPTORS_MAX)
-                    .filter_map(|descriptor| sqlite(&descriptor)),
+                    .filter_map(|descriptor| Some((sqlite(&descriptor)?, None))),
             );
         }
     }
     stores.extend(
         entries(&root.join("var/lib/docker/volumes"))
-            .filter_map(|volume| self::volume(&volume.join("_data"))),
+            .filter_map(|volume| Some((self::volume(&volume.join("_data"))?, None))),
     );
-    stores.into_iter().take(STORES_MAX).collect()
+    stores.into_iter().map(|(store, _)| store).take(STORES_MAX).collect()
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -127,6 +128,7 @@ mod tests {
             (5, "mysqld", "0::/user.slice/session-2.scope"),
             (6, "redis-server", "0::/system.slice/redis-server.service"),
             (7, "nginx", "0::/system.slice/nginx.service"),
+            (8, "postgres", "0::/system.slice/docker-77c1.scope"),
         ] {
             write(&format!("proc/{number}/comm"), &format!("{name}\n"));
             write(&format!("proc/{number}/cgroup"), &format!("{group}\n"));
@@ -138,6 +140,7 @@ mod tests {
             find(root.path()),
             [
                 Store::Database { product: "MariaDB".into(), unit: Some("mariadb.service".into()) },
+                Store::Database { product: "PostgreSQL".into(), unit: None },
                 Store::Database { product: "PostgreSQL".into(), unit: None },
                 Store::Cache { product: "Redis".into(), unit: Some("redis-server.service".into()) },
                 Store::Volume(format!("{}/var/lib/docker/volumes/uploads/_data", root.path().display())),

@@ -70,7 +70,7 @@ pub(crate) fn accounts(state: &State, node: NodeId) -> BTreeSet<Account> {
 }
 
 /// The accounts at which `node` creates servers. None, unless it is the builder.
-pub(crate) fn builder_accounts(state: &State, node: NodeId) -> impl Iterator<Item = &Account> {
+fn builder_accounts(state: &State, node: NodeId) -> impl Iterator<Item = &Account> {
     let policy = state.site.rebuild.as_ref().filter(|_| state.builder() == Some(node));
     policy.into_iter().flat_map(|policy| policy.accounts())
 }

@@ -5,12 +5,14 @@
 
 mod certificate;
 mod redirect;
+mod remembered;
 mod response;
 #[cfg(test)]
 mod tests;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::time::Duration;
 
 use stead_proto::features::pages::fetch::{Answer, FETCH_WITHIN, Fetch, Route};
@@ -31,7 +33,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// The header of PROXY protocol version 2 for a connection that is not forwarded.
 const PROXY_LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
 
-pub(crate) async fn fetch(site: &Site, fetch: &Fetch) -> Result<Answer, Problem> {
+pub(crate) async fn fetch(site: &Site, fetch: &Fetch, data_dir: &Path) -> Result<Answer, Problem> {
     let Fetch { page, route, .. } = fetch;
     let visit = async {
         match *route {
@@ -49,7 +51,12 @@ pub(crate) async fn fetch(site: &Site, fetch: &Fetch) -> Result<Answer, Problem>
             }
         }
     };
-    timeout(Duration::from_millis(FETCH_WITHIN.as_ms()), visit).await.unwrap_or(Err(Problem::Timeout))
+    let within = Duration::from_millis(FETCH_WITHIN.as_ms());
+    let mut answer = timeout(within, visit).await.map_err(|_| Problem::Timeout)??;
+    if let (Route::Here, Some(response)) = (route, &answer.response) {
+        answer.has_been_a_page = remembered::has_been_a_page(data_dir, page, response).await;
+    }
+    Ok(answer)
 }
 
 /// Gets a page from this server, and follows its redirects until one leaves the server or leads to the main page.
@@ -90,7 +97,7 @@ async fn greet(site: &Site, fetch: &Fetch) -> Result<Answer, Problem> {
     }
     let Some(stream) = connect(site, fetch, page.port).await? else { return Ok(Answer::default()) };
     let stream = tls::wrap(stream, Some(&page.host)).await.map_err(|_| Problem::Handshake)?;
-    Ok(Answer { certificate: certificate::judge(stream.get_ref().1, &page.host), response: None })
+    Ok(Answer { certificate: certificate::judge(stream.get_ref().1, &page.host), ..Answer::default() })
 }
 
 /// `None` if the application listens only on an address that another server holds.
@@ -119,7 +126,7 @@ async fn get(stream: TcpStream, page: &Page, cookies: &[String]) -> Result<(Answ
     } else {
         (None, response::get(stream, page, cookies).await?)
     };
-    Ok((Answer { certificate, response: Some(received.response.clone()) }, received))
+    Ok((Answer { certificate, response: Some(received.response.clone()), has_been_a_page: false }, received))
 }
 
 fn refusal(error: io::Error) -> Problem {

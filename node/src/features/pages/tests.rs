@@ -31,7 +31,8 @@ async fn visit(answer: impl Fn(&str) -> String + Send + 'static) -> (Result<Resp
     let site = site(port);
     let endpoint = "www".parse().unwrap();
     let fetch = Fetch { page: site.pages_of(&endpoint).remove(0), endpoint, route: Route::Here };
-    let result = super::fetch(&site, &fetch).await.map(|answer| answer.response.unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let result = super::fetch(&site, &fetch, data.path()).await.map(|answer| answer.response.unwrap());
     server.abort();
     (result, requests.lock().unwrap().clone())
 }
@@ -137,5 +138,17 @@ async fn a_redirect_to_another_server_or_port_is_named_without_its_token() {
     for to in ["https://login.example.org/start", "http://www.example.org:9/start", "app://start"] {
         let (result, requests) = visit(move |_| redirect(&format!("{to}?token=secret"))).await;
         assert_eq!((result.unwrap().title.as_str(), requests.len()), (to, 1));
+    }
+}
+
+#[tokio::test]
+async fn a_url_that_has_been_a_page_is_remembered_on_disk() {
+    let data = tempfile::tempdir().unwrap();
+    let [one, other] = [80, 81].map(|port| site(port).pages_of(&"www".parse().unwrap()).remove(0));
+    for (page, status, expected) in
+        [(&one, 404, false), (&one, 502, false), (&one, 200, true), (&one, 404, true), (&other, 404, false)]
+    {
+        let response = Response { status, bytes: 100, ..Response::default() };
+        assert_eq!(super::remembered::has_been_a_page(data.path(), page, &response).await, expected);
     }
 }

@@ -1,14 +1,15 @@
 //! The places in which a server's applications keep data, and whether the site covers them.
 
 use crate::features::database::spec::{DatabaseSpec, Installation, MYSQL_UNIT};
+use crate::features::files::spec::FilesSpec;
 use crate::id::Name;
 use crate::site::Site;
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Store {
-    /// A running database server, such as PostgreSQL, and its systemd unit; `None` in a container.
+    /// A running database server, such as PostgreSQL, and its systemd unit; `None` in a container, of which each is listed.
     Database { product: String, unit: Option<String> },
     /// The same for one that may be only a cache, such as Redis.
     Cache { product: String, unit: Option<String> },
@@ -18,39 +19,74 @@ pub enum Store {
     Volume(String),
 }
 
-impl Store {
-    /// Whether the site copies this store of `server` to another one.
-    #[must_use]
-    pub fn is_covered(&self, site: &Site, server: &Name) -> bool {
-        match self {
-            Self::Database { product, unit } => {
-                let is_it = |spec: &DatabaseSpec| match (&spec.installation, unit) {
-                    (Installation::Unit(named), Some(unit)) => without_suffix(named) == without_suffix(unit),
-                    (Installation::MySql, Some(unit)) => unit == MYSQL_UNIT,
-                    (Installation::Container(_), None) => product == "PostgreSQL",
-                    // The agent runs those in a directory itself, so they are not listed.
-                    (
-                        Installation::Unit(_)
-                        | Installation::MySql
-                        | Installation::Container(_)
-                        | Installation::Directory { .. },
-                        _,
-                    ) => false,
-                };
-                site.databases.values().any(|spec| spec.on.contains(server) && is_it(spec))
-            }
-            Self::Cache { .. } => false,
-            Self::Sqlite(path) => {
-                site.files.values().any(|spec| spec.on.contains(server) && spec.path == *path)
-            }
-            Self::Volume(path) => site
-                .files
-                .values()
-                .any(|spec| spec.on.contains(server) && spec.path.starts_with(path.as_str())),
+/// Those of a server's stores that the site does not copy to another server.
+#[must_use]
+pub fn uncovered<'a>(stores: &'a [Store], site: &Site, server: &Name) -> Vec<&'a Store> {
+    let mut databases: Vec<&DatabaseSpec> =
+        site.databases.values().filter(|spec| spec.on.contains(server)).collect();
+    let is_copied = |path: &str| {
+        let is_below = |spec: &FilesSpec| {
+            path.strip_prefix(spec.path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        site.files.values().any(|spec| spec.on.contains(server) && is_below(spec))
+    };
+    let is_uncovered = |store: &&Store| match store {
+        // Each covers one, because containers are not told apart.
+        Store::Database { product, unit } => {
+            databases.extract_if(.., |spec| is_server_of(spec, product, unit.as_deref())).next().is_none()
         }
+        Store::Cache { .. } => true,
+        // A shared directory cannot copy an open database.
+        Store::Sqlite(path) => {
+            !site.files.values().any(|spec| spec.on.contains(server) && spec.path == *path)
+        }
+        Store::Volume(path) => !is_copied(path),
+    };
+    stores.iter().filter(is_uncovered).collect()
+}
+
+fn is_server_of(spec: &DatabaseSpec, product: &str, unit: Option<&str>) -> bool {
+    match &spec.installation {
+        Installation::Unit(named) => unit.is_some_and(|unit| without_suffix(named) == without_suffix(unit)),
+        Installation::MySql => unit == Some(MYSQL_UNIT),
+        Installation::Container(_) => unit.is_none() && product == "PostgreSQL",
+        // The agent runs those itself, so they are not listed.
+        Installation::Directory { .. } => false,
     }
 }
 
 fn without_suffix(unit: &str) -> &str {
     unit.strip_suffix(".service").unwrap_or(unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::database::spec::Alone;
+    use crate::features::files::spec::FilesKind;
+    use alloc::vec;
+
+    #[test]
+    fn a_container_covers_one_database_and_a_directory_only_the_volumes_in_it() {
+        let server: Name = "web1".parse().unwrap();
+        let mut site = Site::default();
+        let database = DatabaseSpec {
+            on: vec![server.clone()],
+            installation: Installation::Container("db".into()),
+            port: 6_432,
+            alone: Alone::Write,
+            patience_ms: 2_000,
+            endpoint: None,
+        };
+        site.databases.insert(server.clone(), database);
+        for (name, path) in [("all", "/volumes/a"), ("part", "/volumes/ab/_data/uploads")] {
+            let on = vec![server.clone()];
+            let files = FilesSpec { kind: FilesKind::Directory, on, path: path.into(), every_ms: 5_000 };
+            site.files.insert(name.parse().unwrap(), files);
+        }
+        let container = Store::Database { product: "PostgreSQL".into(), unit: None };
+        let [whole, part] = ["/volumes/a/_data", "/volumes/ab/_data"].map(|path| Store::Volume(path.into()));
+        let stores = [container.clone(), container.clone(), whole, part.clone()];
+        assert_eq!(uncovered(&stores, &site, &server), [&container, &part]);
+    }
 }

@@ -26,7 +26,8 @@ pub(super) struct Entrances(BTreeMap<Entrance, Attempts>);
 #[derive(Clone, Copy, Debug)]
 struct Attempts {
     due: Instant,
-    failures: u8,
+    /// In a row; `None` before the first result.
+    failures: Option<u8>,
 }
 
 impl Entrance {
@@ -44,7 +45,7 @@ impl Entrances {
     pub(super) fn begin(&mut self, now: Instant, wanted: &[Entrance]) -> Option<Entrance> {
         self.0.retain(|entrance, _| wanted.contains(entrance));
         for entrance in wanted {
-            self.0.entry(*entrance).or_insert(Attempts { due: now, failures: 0 });
+            self.0.entry(*entrance).or_insert(Attempts { due: now, failures: None });
         }
         let (entrance, attempts) = self.0.iter_mut().find(|(_, attempts)| attempts.due <= now)?;
         attempts.due = now.after(LOST_AFTER);
@@ -53,13 +54,14 @@ impl Entrances {
 
     pub(super) fn take(&mut self, now: Instant, entrance: Entrance, has_worked: bool) {
         let Some(attempts) = self.0.get_mut(&entrance) else { return };
-        attempts.failures = if has_worked { 0 } else { attempts.failures.saturating_add(1) };
-        let is_in_doubt = (1..FAILURES_MIN).contains(&attempts.failures);
+        let failures = if has_worked { 0 } else { attempts.failures.unwrap_or(0).saturating_add(1) };
+        let is_in_doubt = (1..FAILURES_MIN).contains(&failures);
+        attempts.failures = Some(failures);
         attempts.due = now.after(if is_in_doubt { AFTER_FAILURE } else { EVERY });
     }
 
     pub(super) fn failing(&self, is_forwarded: bool) -> Vec<(NodeId, u16)> {
-        let failing = self.0.iter().filter(|(_, attempts)| attempts.failures >= FAILURES_MIN);
+        let failing = self.0.iter().filter(|(_, attempts)| attempts.failures >= Some(FAILURES_MIN));
         failing.filter(|(it, _)| it.is_forwarded == is_forwarded).map(|(it, _)| (it.node, it.port)).collect()
     }
 
@@ -67,7 +69,7 @@ impl Entrances {
     /// only certain visitors, such as his proxy.
     pub(super) fn verdict(&self, me: NodeId, port: u16, holder: NodeId, seen: &PagesSeen) -> Option<Problem> {
         let back = self.0.get(&Entrance { node: holder, port, is_forwarded: false })?;
-        if back.failures > 0 {
+        if back.failures != Some(0) {
             None
         } else if seen.blocked.contains(&(me, port)) {
             Some(Problem::Blocked)

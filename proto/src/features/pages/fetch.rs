@@ -42,6 +42,8 @@ pub struct Answer {
     pub certificate: Option<Certificate>,
     /// `None` if no request was sent.
     pub response: Option<Response>,
+    /// Whether this server has ever answered this request with a page, also before its agent started.
+    pub has_been_a_page: bool,
 }
 
 /// How a browser would judge a certificate, if it also trusted the CAs of the server.
@@ -65,4 +67,17 @@ pub struct Response {
     /// Of the body, up to the limit of what is read.
     pub bytes: u32,
     pub has_retry_after: bool,
+}
+
+impl Response {
+    /// Whether it shows that the site is there.
+    #[must_use]
+    pub const fn is_a_page(&self) -> bool {
+        self.status < 500 && !is_nothing(self.status, Some(self.bytes))
+    }
+}
+
+/// What a web server answers if the site's files are gone. So does an API without a front page.
+pub(super) const fn is_nothing(status: u16, bytes: Option<u32>) -> bool {
+    matches!((status, bytes), (403 | 404 | 410, _) | (200, Some(0)))
 }

@@ -21,7 +21,7 @@ pub mod spec;
 
 use crate::codec::versions::MeshVersion;
 use crate::id::NodeId;
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use look::Look;
 use problem::Problem;
 use serde::{Deserialize, Serialize};
@@ -101,6 +101,19 @@ impl PageSeen {
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.problem.as_ref().is_some_and(Problem::is_failure)
+    }
+
+    /// Whether it has only ever answered as a web server does that has no site.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        let content = self.look.as_ref().and_then(|look| look.content.as_ref());
+        content.is_some_and(|content| fetch::is_nothing(content.status, content.bytes))
+    }
+
+    /// The URL and `problem`, as a clause.
+    #[must_use]
+    pub fn describe(&self, problem: &Problem) -> String {
+        format!("{} {problem}", self.url)
     }
 
     /// Whether its problem has lasted too long for a deployment, or for the setting up of a server.

@@ -46,6 +46,7 @@ struct View<'a> {
     context: Context<'a>,
     name: &'a Name,
     endpoint: &'a EndpointSpec,
+    own: &'a Report,
     /// The fresh reports of the other servers.
     peers: Vec<(&'a Report, &'a PagesSeen)>,
 }
@@ -69,7 +70,7 @@ impl OwnPages {
                 .filter(|node| state.is_server(*node))
                 .filter_map(|node| peer_table.fresh_report(now, node));
             let peers = reports.filter_map(|report| Some((report, report.pages.get(name)?))).collect();
-            let view = View { context, name, endpoint, peers };
+            let view = View { context, name, endpoint, own, peers };
             pages.take_role(now, own.holds(name));
             pages.compare(&view, now);
             if !serves(own, endpoint) {
@@ -237,9 +238,13 @@ impl EndpointPages {
 
     fn begin_own(&mut self, view: &View<'_>, now: Instant) -> Option<Fetch> {
         let (every, is_holder) = (Span::from_ms(self.spec.every_ms.into()), self.is_holder);
+        let of_holder =
+            if is_holder { view.own.pages.get(view.name) } else { view.holder().map(|(_, seen)| seen) };
         let with_due = self.records.iter_mut().enumerate().map(|(place, record)| {
             let usual = if is_holder && place == 0 { every } else { every.times(3) };
-            (record.due(now, usual, view.peers.iter().filter_map(|(_, seen)| seen.page(&record.url))), record)
+            let on_holder = of_holder.and_then(|seen| seen.page(&record.url));
+            let on_peers = view.peers.iter().filter_map(|(_, seen)| seen.page(&record.url));
+            (record.due(now, usual, on_holder, on_peers), record)
         });
         let (_, record) = with_due.filter(|(due, _)| *due <= now).min_by_key(|(due, _)| *due)?;
         record.begin(now);

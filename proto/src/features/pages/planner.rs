@@ -21,7 +21,7 @@ pub(crate) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind
                 true => IncidentKind::Pages(name.clone()),
                 false => IncidentKind::Standby(report.from, name.clone()),
             };
-            let what = bounded_text(&format!("{} {problem}. {}", page.url, problem.remedy()));
+            let what = bounded_text(&format!("{}. {}", page.describe(problem), problem.remedy()));
             current.push((kind, IncidentText::PageProblem { node: state.name_of(report.from), what }));
         }
     }
@@ -58,6 +58,6 @@ fn ending(state: &State, report: &Report, endpoint: &Name) -> Option<IncidentTex
 /// Why the author of `report` has handed an endpoint over, if it was for a page.
 pub(crate) fn cause(state: &State, report: &Report, endpoint: &Name) -> Option<Cause> {
     let (page, problem) = report.pages.get(endpoint)?.confirmed_problems().next()?;
-    let what = bounded_text(&format!("{} {problem}", page.url));
+    let what = bounded_text(&page.describe(problem));
     Some(Cause::PageFailed { node: state.name_of(report.from), what })
 }

@@ -73,7 +73,10 @@ impl Problem {
         match self {
             Self::Refused => "Make the web server listen on that port, or remove the port from site.toml",
             Self::NotHttp | Self::Handshake | Self::RedirectLoop => "Correct the web server's configuration",
-            Self::Expired | Self::OtherName | Self::UnknownCa => {
+            Self::OtherName => {
+                "Install the site's certificate, and reload the web server. Behind a proxy, see `ignore` in [pages]"
+            }
+            Self::Expired | Self::UnknownCa => {
                 "Install the site's certificate with its chain, and reload the web server"
             }
             Self::Timeout | Self::Incomplete | Self::Status(_) | Self::Empty => {

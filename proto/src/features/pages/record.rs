@@ -1,6 +1,6 @@
 //! What one server remembers of one page: its last answers, its problems, and which other servers do better.
 
-use super::fetch::{Answer, Certificate, FETCH_WITHIN, Response};
+use super::fetch::{Answer, Certificate, FETCH_WITHIN, Response, is_nothing};
 use super::look::{Look, Responses};
 use super::problem::Problem;
 use super::spec::{Aspect, Page};
@@ -67,11 +67,12 @@ impl Record {
         }
     }
 
-    /// When the next request is due. `peers` are this page on the other servers.
+    /// When the next request is due. `holder` and `peers` are this page on the holder and on the other servers.
     pub(super) fn due<'a>(
         &self,
         now: Instant,
         usual: Span,
+        holder: Option<&PageSeen>,
         mut peers: impl Iterator<Item = &'a PageSeen>,
     ) -> Instant {
         if let Some(begun) = self.begun {
@@ -80,7 +81,14 @@ impl Record {
         let is_new = |lasting: &Lasting| {
             lasting.0.as_ref().is_some_and(|(_, since)| ms(now.since(*since)) < DEPLOYMENT_MS)
         };
-        let pause = if self.fetches < FETCHES_MIN || is_new(&self.failure) {
+        // While the holder fails, the failures of the standbys stay new.
+        let is_old_news =
+            holder.is_some_and(|holder| holder.has_failed() && holder.problem_ms >= DEPLOYMENT_MS);
+        let pause = if self.fetches < FETCHES_MIN {
+            AT_ONCE
+        } else if is_old_news {
+            usual
+        } else if is_new(&self.failure) {
             AT_ONCE
         } else if is_new(&self.difference)
             || peers.any(|peer| peer.problem.is_some() && peer.problem_ms < DEPLOYMENT_MS)
@@ -121,7 +129,7 @@ impl Record {
         // It has failed at some time since it last worked.
         let since = self.worked_at.map_or(begun, |worked| worked.after(begun.since(worked).part(2)));
         self.failure.set(result.as_ref().err().cloned(), since);
-        let Ok(Answer { certificate, response }) = result else { return false };
+        let Ok(Answer { certificate, response, .. }) = result else { return false };
         let content = response.map(|response| self.responses.add(response));
         let look = Look { certificate, content, is_slow: now.since(begun) >= SLOW };
         let has_changed = self.look.as_ref().is_some_and(|before| look.difference(before, ignore).is_some());
@@ -138,11 +146,13 @@ impl Record {
         let Response { status, bytes, has_retry_after, .. } = *answer.response.as_ref()?;
         // An API may have no front page, or an empty one.
         let before = self.look.as_ref().and_then(|look| look.content.as_ref());
-        let was_a_page = before.is_some_and(|before| before.status == 200 && before.bytes != Some(0));
+        let was_a_page =
+            answer.has_been_a_page || before.is_some_and(|before| !is_nothing(before.status, before.bytes));
         match status {
             503 if has_retry_after => Some(Problem::Maintenance),
             500.. => Some(Problem::Status(status)),
             404 | 410 if was_a_page || self.page.path != "/" => Some(Problem::Status(status)),
+            403 if was_a_page => Some(Problem::Status(status)),
             200 if was_a_page && bytes == 0 => Some(Problem::Empty),
             _ => None,
         }
