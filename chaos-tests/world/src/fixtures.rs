@@ -80,6 +80,7 @@ pub fn genesis(nodes: u64, lease_ms: u32) -> Genesis {
         prefer: Vec::new(),
         holding: HoldingText::default(),
         forward: None,
+        aliases: Vec::new(),
     };
     site.endpoints.insert(www(), spec);
     let ann =

@@ -446,6 +446,7 @@ pub fn sample_site(address: IpAddr, lease_ms: u32) -> anyhow::Result<Site> {
         prefer: Vec::new(),
         holding: HoldingText::default(),
         forward: None,
+        aliases: Vec::new(),
     };
     site.endpoints.insert(www, spec);
     Ok(site)

@@ -88,7 +88,7 @@ fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
         found.warnings.extend(floating::survey(&floating, spec.address, &serving));
         found.notes.extend(advice::token_risk(&floating.service));
     }
-    if let Some((records, host)) = spec.domain() {
+    for (records, host) in spec.domains() {
         let mut records = records.clone();
         locate(&mut records.token_file, file, &mut found);
         // The name may point to the floating IP already.
@@ -97,6 +97,8 @@ fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
         found.warnings.extend(warnings);
         found.notes.extend(advice::token_risk(&records.service).into_iter().chain(notes));
     }
+    let mut said = BTreeSet::new();
+    found.notes.retain(|note| said.insert(note.clone()));
     found
 }
 

@@ -3,6 +3,7 @@
 //! A [`Site`] that passes [`Site::check`] can be served. Parsing files, with their lines and units, is done
 //! by the CLI.
 
+pub mod aliases;
 pub mod bans;
 pub mod dns;
 pub mod floating_ip;
@@ -43,6 +44,7 @@ use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
 use crate::service::{Service, is_host};
+use aliases::Alias;
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
@@ -124,6 +126,9 @@ pub struct EndpointSpec {
     /// Whether and how other servers forward its visitors.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forward: Option<Forward>,
+    /// Its names besides `host`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub aliases: Vec<Alias>,
 }
 
 /// How an endpoint is moved.
@@ -229,6 +234,7 @@ impl Site {
         }
         self.check_overlap(&mut report_error);
         self.check_ports(&mut report_error);
+        aliases::check(self, &mut report_error);
         if let Some(text) = self.tiebreaker_problem() {
             report_error("charter.tiebreaker".into(), text);
         }
@@ -333,8 +339,8 @@ impl Site {
                 report_error(
                     key(),
                     format!(
-                        "port {port} belongs to endpoint {first} on every server; let a CNAME record point the second name to the \
-                         first one instead"
+                        "port {port} belongs to endpoint {first} on every server; remove this endpoint, and list its name \
+                         there, like this: aliases = [\"example.net\"]"
                     ),
                 );
             }
@@ -350,7 +356,7 @@ impl EndpointSpec {
         } else {
             None
         };
-        provider.into_iter().chain(self.domain().map(|(dns, _)| dns.token_file.as_str()))
+        provider.into_iter().chain(self.domains().map(|(dns, _)| dns.token_file.as_str()))
     }
 
     /// The DNS service that points its name to the holder, and that name.
@@ -446,6 +452,11 @@ impl EndpointSpec {
                 "leave it out: visitors connect to the address of the server that holds the endpoint".into(),
             );
         }
+        check_dns(dns, host, report_error);
+    }
+}
+
+fn check_dns(dns: &Dns, host: &str, report_error: &mut impl FnMut(&str, String)) {
         if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
             report_error(
                 "dns.zone",
@@ -468,7 +479,6 @@ impl EndpointSpec {
                 "write the name or the address of the name server, such as \"ns1.example.org\"".into(),
             );
         }
-    }
 }
 
 fn check_token_file(of: &str, path: &str, report_error: &mut impl FnMut(&str, String)) {
@@ -504,6 +514,7 @@ mod tests {
             prefer: Vec::new(),
             holding: HoldingText::default(),
             forward: None,
+            aliases: Vec::new(),
         }
     }
 

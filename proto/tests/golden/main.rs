@@ -7,6 +7,7 @@
 //! Deliberately absent: consensus frames and the files of `node`, which that crate tests.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod aliases;
 mod backups;
 mod canonical;
 mod certificates;
@@ -63,6 +64,7 @@ pub(crate) fn all() -> Samples {
     hosts::add(&mut samples);
     upkeep::add(&mut samples);
     pages::add(&mut samples);
+    aliases::add(&mut samples);
     samples
 }
 

@@ -103,6 +103,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
         lease_ms: 350,
         prefer: vec![name("berlin-3"), name("berlin-1")],
         forward: None,
+        aliases: Vec::new(),
         holding: HoldingText {
             title: "Gleich zurück".into(),
             message: "Nothing is lost.".into(),

@@ -141,6 +141,7 @@ fn site() -> Site {
         prefer: Vec::new(),
         holding: HoldingText::default(),
         forward: None,
+        aliases: Vec::new(),
     };
     site.endpoints.insert(name("www"), spec);
     site

@@ -1,6 +1,7 @@
 //! The scenarios. To add one, write a function that fails if stead does not do what its manual says, and list it here.
 
 mod data;
+mod domains;
 mod everyday;
 mod mistakes;
 mod outages;
@@ -163,6 +164,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         WITH_SHOP,
         outages::raise_alarms,
     ),
+    on_trixie("domains", "Two sites in two zones move together", WITH_SHOP, domains::play),
     Scenario {
         name: "late-token",
         about: "The operator deploys without the DNS token, and brings it later",

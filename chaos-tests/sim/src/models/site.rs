@@ -31,6 +31,7 @@ pub(crate) fn domain(lease_ms: u32, forward: Option<Forward>) -> EndpointSpec {
         prefer: Vec::new(),
         holding: HoldingText::default(),
         forward,
+        aliases: Vec::new(),
     }
 }
 

@@ -146,7 +146,7 @@ async fn registrations(
     state: &State,
     registries: &str,
 ) -> BTreeMap<String, Result<Registration, rdap::Error>> {
-    let hosts = state.site.endpoints.values().filter_map(|spec| spec.host.clone());
+    let hosts = state.site.endpoints.values().flat_map(|spec| spec.hosts()).map(String::from);
     let names: BTreeSet<String> = hosts
         .chain(state.site.certificates.values().map(|certificate| certificate.dns.zone.clone()))
         .collect();

@@ -153,7 +153,7 @@ async fn gather(session: &Session, state: &State, kept: &Member) -> Result<(), F
         state.members.values().filter(|member| member.id != kept.id).flat_map(|member| &member.addresses);
     let others = Vec::from_iter(others.map(|at| at.ip().to_canonical()));
     let mut ttl_s = 0;
-    for (dns, name) in state.site.endpoints.values().filter_map(|spec| spec.domain()) {
+    for (dns, name) in state.site.endpoints.values().flat_map(|spec| spec.domains()) {
         let (begun, dns, name, others) = (Instant::now(), dns.clone(), name.to_owned(), others.clone());
         let what = format!("waiting until {name} points only to {}", kept.name);
         ttl_s = ttl_s.max(dns.ttl_s);

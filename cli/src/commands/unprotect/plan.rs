@@ -107,7 +107,7 @@ pub(super) fn next_steps(state: &State, kept: &Member) -> Vec<String> {
             list(&others)
         ));
     }
-    for (_, host) in site.endpoints.values().filter_map(|spec| spec.domain()) {
+    for (_, host) in site.endpoints.values().flat_map(|spec| spec.domains()) {
         steps.push(format!("Delete the TXT record of _stead.{host}."));
     }
     if let Some(user) = &site.watch.login {

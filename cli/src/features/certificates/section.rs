@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use stead_proto::dns::{Dns, TTL_S_DEFAULT, is_within};
 use stead_proto::features::certificates::spec::{CertificateSpec, LETS_ENCRYPT};
 use stead_proto::id::Name;
-use stead_proto::site::Site;
+use stead_proto::site::{EndpointSpec, Site};
 
 const NAMES_EXAMPLE: &str = "[\"example.org\", \"www.example.org\"]";
 const DNS_EXAMPLE: &str =
@@ -40,7 +40,7 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> CertificateSpec {
 /// The service of the endpoint whose zone holds most of the names, and of those the innermost zone.
 fn inherited_dns(table: &Table<'_>, site: &Site, names: &BTreeSet<String>) -> Option<Dns> {
     let held = |dns: &Dns| names.iter().filter(|name| is_within(name, &dns.zone)).count();
-    let services = site.endpoints.values().filter_map(|spec| Some(spec.domain()?.0));
+    let services = site.endpoints.values().flat_map(EndpointSpec::domains).map(|(dns, _)| dns);
     let best = services
         .max_by_key(|dns| (held(dns), dns.zone.len()))
         .filter(|dns| held(dns) > 0 || names.is_empty());

@@ -151,6 +151,11 @@ impl<'d> Value<'d> {
     }
 
     #[must_use]
+    pub fn is_table(&self) -> bool {
+        self.node.get_ref().is_table()
+    }
+
+    #[must_use]
     pub fn is_list(&self) -> bool {
         self.node.get_ref().is_array()
     }

@@ -42,6 +42,7 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         }
     };
     let (dns, floating) = (dns.flatten().flatten(), floating.flatten().flatten());
+    let aliases = table.get("aliases").map(|value| super::aliases::read(&value, dns.as_ref()));
     let driver = match (floating, dns) {
         (Some(floating), dns) => Some(Driver::FloatingIp(FloatingIp { dns, ..floating })),
         (None, Some(dns)) => Some(Driver::Dns(dns)),
@@ -62,11 +63,12 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         prefer: prefer.unwrap_or_default(),
         holding: holding.unwrap_or_default(),
         forward,
+        aliases: aliases.unwrap_or_default(),
     }
 }
 
 /// The public host name, without a trailing dot.
-fn host(value: &Value<'_>) -> Option<String> {
+pub(super) fn host(value: &Value<'_>) -> Option<String> {
     let text = value.text()?;
     let host = text.strip_suffix('.').unwrap_or(text);
     if !host.is_ascii() {
@@ -271,6 +273,9 @@ pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
     lines.set("ports", format!("[{}]", ports.join(", ")));
     if let Some(host) = &spec.host {
         lines.set("host", quoted(host));
+    }
+    if !spec.aliases.is_empty() {
+        lines.set("aliases", super::aliases::write(&spec.aliases));
     }
     lines.set("services", names(spec.services.iter()));
     match &spec.driver {

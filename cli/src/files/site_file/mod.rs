@@ -3,6 +3,7 @@
 //! **Invariant.** The site in a [`SiteFile`] passes [`Site::check`]. For an invalid file, all problems are
 //! returned at once, each with its line.
 
+mod aliases;
 mod charter;
 pub(crate) mod endpoint;
 pub(crate) mod guard;

@@ -99,7 +99,7 @@ fn target(url: &Value<'_>, endpoints: &Endpoints) -> Option<Target> {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let is_here = LOCAL_HOSTS.iter().any(|own| bare.eq_ignore_ascii_case(own));
     let is_ours = endpoints.values().any(|spec| {
-        let named = spec.host.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(host));
+        let named = spec.hosts().any(|name| name.eq_ignore_ascii_case(host));
         named || bare.parse() == Ok(spec.address)
     });
     if !is_here && !is_ours {

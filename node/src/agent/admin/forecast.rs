@@ -9,7 +9,7 @@ use std::time::Duration;
 use stead_proto::features::absence::forecast::{Forecast, SecretFile, ServedCertificate};
 use stead_proto::id::NodeId;
 use stead_proto::roster::bounded_text;
-use stead_proto::site::{Site, TLS_PORTS};
+use stead_proto::site::{EndpointSpec, Site, TLS_PORTS};
 use stead_proto::state::State;
 use tokio::net::TcpStream;
 use tokio::task::JoinError;
@@ -41,15 +41,19 @@ pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Resu
 /// The gate closes the public address on a standby, so this asks at the loopback address.
 async fn certificates(site: &Site) -> Vec<ServedCertificate> {
     let mut found = Vec::new();
-    for spec in site.endpoints.values() {
+    let names = site.endpoints.values().flat_map(|spec| {
+        let aliases = spec.aliases.iter().map(|alias| Some(alias.host.as_str()));
+        [spec.host.as_deref()].into_iter().chain(aliases).map(move |host| (spec, host))
+    });
+    for (spec, host) in names.collect::<Vec<_>>() {
         let Some(port) = spec.ports.iter().find(|port| TLS_PORTS.contains(port)) else { continue };
         let handshake = async {
             let stream = TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, *port))).await.ok()?;
-            let stream = service::tls::wrap(stream, spec.host.as_deref()).await.ok()?;
+            let stream = service::tls::wrap(stream, host).await.ok()?;
             Leaf::parse(stream.get_ref().1.peer_certificates()?.first()?)
         };
         if let Ok(Some(leaf)) = tokio::time::timeout(HANDSHAKE_WITHIN, handshake).await {
-            let host = spec.host.clone().unwrap_or_else(|| spec.address.to_string());
+            let host = host.map_or_else(|| spec.address.to_string(), String::from);
             found.push(ServedCertificate {
                 host,
                 expires_unix_ms: leaf.lifetime.until_s.saturating_mul(1_000),
@@ -84,7 +88,7 @@ fn secret_files(state: &State, me: NodeId) -> Vec<SecretFile> {
             file.problem = servers::check(template).err().map(|failure| failure.to_string());
         }
     }
-    let of_endpoints = state.site.endpoints.values().filter_map(|spec| Some(spec.domain()?.0));
+    let of_endpoints = state.site.endpoints.values().flat_map(EndpointSpec::domains).map(|(dns, _)| dns);
     let services = of_endpoints.chain(state.site.certificates.values().map(|spec| &spec.dns));
     for service in services.filter(|service| service.service == "cloudflare") {
         if let Some(file) =

@@ -180,6 +180,7 @@ mod tests {
             prefer: Vec::new(),
             holding: HoldingText::default(),
             forward: None,
+            aliases: Vec::new(),
         };
         let (epoch, until) = (Epoch { plan: 1, rank }, Instant::ZERO);
         Box::new(Serving { epoch, until, spec, holding_page: false })

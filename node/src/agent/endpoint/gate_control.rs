@@ -283,6 +283,7 @@ mod tests {
             prefer: Vec::new(),
             holding: HoldingText::default(),
             forward: None,
+            aliases: Vec::new(),
         };
         Serving { epoch: Epoch { plan: 1, rank: 0 }, until: at(350), spec, holding_page: false }
     }

@@ -165,6 +165,7 @@ mod tests {
             prefer: Vec::new(),
             holding: HoldingText::default(),
             forward: None,
+            aliases: Vec::new(),
         }
     }
 

@@ -49,6 +49,7 @@ fn site(port: u16) -> Site {
         prefer: Vec::new(),
         holding: HoldingText::default(),
         forward: None,
+        aliases: Vec::new(),
     };
     Site {
         endpoints: [("www".parse().unwrap(), endpoint)].into(),

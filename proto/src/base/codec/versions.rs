@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 10;
+const NEWEST: u8 = 11;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -269,6 +269,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 10, to: "IncidentText", name: "PagesUnchecked" },
     Added { version: 10, to: "Cause", name: "PageFailed" },
     Added { version: 10, to: "Forecast", name: "stores" },
+    Added { version: 11, to: "EndpointSpec", name: "aliases" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -117,6 +117,8 @@ impl Site {
         pages.truncate(PORTS_MAX);
         if let Some(main) = pages.first().filter(|main| main.protocol != Protocol::Unknown).cloned() {
             pages.extend(others.iter().map(|path| Page { path: path.clone(), ..main.clone() }));
+            let aliases = endpoint.aliases.iter().map(|alias| alias.host.to_ascii_lowercase());
+            pages.extend(aliases.map(|host| Page { host, path: "/".into(), ..main.clone() }));
         }
         pages
     }

@@ -24,6 +24,8 @@ pub(crate) struct DomainRouter {
     host: String,
     /// Whether the name also lists the servers that forward to this one.
     lists_peers: bool,
+    /// The floating IP, if the name points to that instead of this node.
+    fixed: Option<IpAddr>,
     service: Option<Box<dyn Service>>,
     name_servers: Option<NameServers>,
     update: Option<DnsUpdate>,
@@ -45,11 +47,15 @@ struct DnsUpdate {
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, lists_peers: false, service: None, name_servers: None, update: None, settled: None }
+        Self { dns, host, lists_peers: false, fixed: None, service: None, name_servers: None, update: None, settled: None }
     }
 
     pub(crate) fn listing_peers(self) -> Self {
         Self { lists_peers: true, ..self }
+    }
+
+    pub(super) fn pointing_to(self, address: IpAddr) -> Self {
+        Self { fixed: Some(address), ..self }
     }
 
     fn service(&mut self) -> Result<&mut Box<dyn Service>, Failure> {
@@ -202,7 +208,8 @@ impl DomainRouter {
 
 impl Router for DomainRouter {
     fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
-        self.point(context, held, &context.own_addresses())
+        let addresses = self.fixed.map_or_else(|| context.own_addresses(), |address| [address].into());
+        self.point(context, held, &addresses)
     }
 
     fn dry_run(&mut self, _: &RoutingInputs) -> Outcome {

@@ -1,5 +1,5 @@
-//! Routes visitors to this node where a DNS service or a provider has to do it. Each such endpoint has a thread of its own, because a
-//! service may take seconds to answer.
+//! Routes visitors to this node where a DNS service or a provider has to do it. Each such endpoint has a thread of its own, and so has
+//! each of its aliases, because a service may take seconds to answer.
 //!
 //! | this node | the thread | every |
 //! |---|---|---|
@@ -15,6 +15,7 @@ mod checks;
 pub(crate) mod domain;
 pub(crate) mod fallback;
 pub(crate) mod floating_ip;
+mod names;
 pub(crate) mod router;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ use checks::{Checks, Pace, Route};
 use domain::DomainRouter;
 use fallback::Fallback;
 use floating_ip::FloatingIpRouter;
+use names::{Host, Names};
 use router::{HeldLease, Router, RoutingInputs};
 
 /// How often a holder looks whether the name should list other peers, and any node whether a token was replaced.
@@ -61,72 +63,103 @@ fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     }
 }
 
-/// The threads, by endpoint.
+/// An alias points where the main name does.
+fn router_of_alias(spec: &EndpointSpec, host: &str, is_fallback: bool) -> Option<Box<dyn Router>> {
+    let (dns, _) = spec.domains().find(|(_, other)| *other == host)?;
+    let domain = DomainRouter::new(dns.clone(), host.into());
+    Some(Box::new(match spec.driver {
+        Driver::FloatingIp(_) if !is_fallback => domain.pointing_to(spec.address),
+        Driver::Dns(_) if spec.forward.is_some() => domain.listing_peers(),
+        Driver::Vip | Driver::Exec(_) | Driver::Dns(_) | Driver::FloatingIp(_) => domain,
+    }))
+}
+
 #[derive(Debug)]
 pub(crate) struct Routing {
     context: RoutingInputs,
-    threads: BTreeMap<Name, Sender<Option<Epoch>>>,
+    endpoints: BTreeMap<Name, Threads>,
+}
+
+/// Those of one endpoint. Dropping its sender ends a thread.
+#[derive(Debug, Default)]
+struct Threads {
+    senders: BTreeMap<Host, Sender<Option<Epoch>>>,
+    /// The epoch under which this node holds the endpoint.
+    epoch: Option<Epoch>,
+    names: Names,
 }
 
 impl Routing {
     pub(crate) const fn new(context: RoutingInputs) -> Self {
-        Self { context, threads: BTreeMap::new() }
+        Self { context, endpoints: BTreeMap::new() }
     }
 
-    /// Starts and stops threads so that exactly the routed endpoints have one. A witness has no token, and needs none.
+    /// Starts and stops threads so that exactly the routed names have one. A witness has no token, and needs none.
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
         let state = self.context.states.borrow().clone();
         let is_server = state.is_server(self.context.me);
-        let needs_one = |name: &Name| {
-            let spec = state.site.endpoints.get(name);
-            is_server && spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
-        };
-        // Dropping its sender ends a thread.
-        self.threads.retain(|name, _| needs_one(name));
-        for name in state.site.endpoints.keys().filter(|name| needs_one(name)) {
-            if !self.threads.contains_key(name) {
-                self.begin(name, lease(name));
+        let needs_one = |spec: &EndpointSpec| is_server && !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
+        self.endpoints.retain(|name, _| state.site.endpoints.get(name).is_some_and(needs_one));
+        for (name, spec) in state.site.endpoints.iter().filter(|(_, spec)| needs_one(spec)) {
+            let hosts = Vec::from_iter([None].into_iter().chain(names::aliases(spec).map(|host| Some(host.into()))));
+            let threads = self.endpoints.entry(name.clone()).or_default();
+            threads.senders.retain(|host, _| hosts.contains(host));
+            for host in hosts {
+                threads.begin(&self.context, name, host, || lease(name));
             }
         }
     }
 
     /// Sets the epoch under which this node holds the endpoint; `None` if it does not hold it.
     pub(crate) fn tell(&mut self, endpoint: &Name, epoch: Option<Epoch>, lease: Arc<AtomicU64>) {
-        if epoch.is_some() && !self.threads.contains_key(endpoint) {
-            self.begin(endpoint, lease);
-        }
-        if let Some(thread) = self.threads.get(endpoint) {
-            // The thread runs as long as its sender exists.
-            let _ = thread.send(epoch);
+        let threads = self.endpoints.entry(endpoint.clone()).or_default();
+        threads.epoch = epoch;
+        // A thread runs as long as its sender exists.
+        threads.senders.values().for_each(|thread| drop(thread.send(epoch)));
+        if epoch.is_some() {
+            threads.begin(&self.context, endpoint, None, || lease);
         }
     }
+}
 
-    fn begin(&mut self, endpoint: &Name, lease: Arc<AtomicU64>) {
+impl Threads {
+    /// Starts the thread of `host`, unless it has one.
+    fn begin(&mut self, context: &RoutingInputs, endpoint: &Name, host: Host, lease: impl FnOnce() -> Arc<AtomicU64>) {
+        if self.senders.contains_key(&host) {
+            return;
+        }
         let (sender, orders) = channel();
+        if self.epoch.is_some() {
+            let _ = sender.send(self.epoch);
+        }
         let thread = Thread {
-            context: self.context.clone(),
+            context: context.clone(),
             endpoint: endpoint.clone(),
-            lease,
+            host: host.clone(),
+            names: self.names.clone(),
+            lease: lease(),
             router: None,
             held: None,
             told: None,
             checks: Checks::default(),
         };
         match std::thread::Builder::new().name("stead-routing".into()).spawn(move || thread.run(&orders)) {
-            Ok(_) => drop(self.threads.insert(endpoint.clone(), sender)),
+            Ok(_) => drop(self.senders.insert(host, sender)),
             Err(error) => tracing::error!(%endpoint, %error, "cannot start the thread that routes visitors"),
         }
     }
 }
 
-/// The routing thread of one endpoint.
+/// The routing thread of one name.
 struct Thread {
     context: RoutingInputs,
     endpoint: Name,
+    host: Host,
+    names: Names,
     /// When the lease ends, on this node's clock in nanoseconds.
     lease: Arc<AtomicU64>,
-    /// The router, and the configuration for which it was built.
-    router: Option<(EndpointSpec, Box<dyn Router>)>,
+    /// Built for the present [`Inputs`].
+    router: Option<Box<dyn Router>>,
     held: Option<HeldLease>,
     told: Option<RoutingSeen>,
     checks: Checks,
@@ -140,6 +173,8 @@ struct Inputs {
     tokens: Vec<Option<Stamp>>,
     /// Only a holder's.
     listed: Option<BTreeSet<IpAddr>>,
+    /// Only an alias's: [`Names::is_fallback`].
+    is_fallback: bool,
 }
 
 impl Thread {
@@ -162,11 +197,26 @@ impl Thread {
             }
             let before = std::mem::replace(&mut inputs, self.inputs());
             if before.tokens != inputs.tokens {
-                self.router.iter_mut().for_each(|(_, router)| router.close());
+                self.router.iter_mut().for_each(|router| router.close());
                 self.checks.failed = 0;
+            }
+            if (&before.spec, before.is_fallback) != (&inputs.spec, inputs.is_fallback) {
+                self.follow(&inputs);
             }
             let pause = inputs.spec.as_ref().and_then(|spec| self.run_check(spec));
             due = Instant::now() + pause.unwrap_or(Pace::USUAL.dry_run_every);
+        }
+    }
+
+    fn follow(&mut self, inputs: &Inputs) {
+        self.router = inputs.spec.as_ref().and_then(|spec| match &self.host {
+            Some(alias) => router_of_alias(spec, alias, inputs.is_fallback),
+            None => router_of(spec),
+        });
+        // Aliases may have come or gone.
+        let is_current = |told: &&RoutingSeen| told.epoch == self.held.as_ref().map(|held| held.epoch);
+        if let Some((seen, spec)) = self.told.as_ref().filter(is_current).zip(inputs.spec.as_ref()) {
+            self.names.tell(&self.host, seen, spec, &self.context.events);
         }
     }
 
@@ -185,16 +235,14 @@ impl Thread {
         Inputs {
             tokens: spec.iter().flat_map(EndpointSpec::token_files).map(stamp).collect(),
             listed: self.held.as_ref().and_then(|_| self.context.forwarding.borrow().listed.clone()),
+            is_fallback: self.host.is_some() && self.names.is_fallback(),
             spec,
         }
     }
 
     /// Runs one check and returns the delay until the next. `None` if the endpoint needs no routing.
     fn run_check(&mut self, spec: &EndpointSpec) -> Option<Duration> {
-        if self.router.as_ref().is_none_or(|(known, _)| known != spec) {
-            self.router = router_of(spec).map(|router| (spec.clone(), router));
-        }
-        let (_, router) = self.router.as_mut()?;
+        let router = self.router.as_mut()?;
         let outcome = match &self.held {
             Some(held) => router.route(&self.context, held),
             None => {
@@ -204,16 +252,16 @@ impl Thread {
             }
         };
         let held_for = self.held.as_ref().map(HeldLease::held_for);
-        let (progress, pause) = self.checks.take(clock::now(), outcome, held_for, Pace::of(spec));
-        progress.into_iter().for_each(|progress| self.tell(progress));
+        let (progress, pause) = self.checks.take(clock::now(), outcome, held_for, Pace::of(spec, self.host.as_deref()));
+        progress.into_iter().for_each(|progress| self.tell(progress, spec));
         Some(pause)
     }
 
     /// Reports the progress if it has changed.
-    fn tell(&mut self, progress: Progress) {
+    fn tell(&mut self, progress: Progress, spec: &EndpointSpec) {
         let epoch = self.held.as_ref().map(|held| held.epoch);
         let is_fallback =
-            epoch.is_some() && self.router.as_ref().is_some_and(|(_, router)| router.is_fallback());
+            epoch.is_some() && self.router.as_ref().is_some_and(|router| router.is_fallback());
         let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress, is_fallback };
         let is_told = |told: &RoutingSeen| match (&told.progress, &seen.progress) {
             // Keep the timings of the first report.
@@ -228,16 +276,15 @@ impl Thread {
         match &seen.progress {
             Progress::Active { took_ms, .. } => tracing::info!(
                 event = %log_events::ROUTING_ACTIVE,
-                endpoint = %self.endpoint, took_ms, "new visitors of the endpoint reach this server"
+                endpoint = %self.endpoint, alias = self.host, took_ms, "new visitors of the endpoint reach this server"
             ),
             Progress::Blocked(why) | Progress::Unable(why) => tracing::warn!(
                 event = %log_events::ROUTING_FAILED,
-                endpoint = %self.endpoint, why, "cannot route visitors of the endpoint to this server"
+                endpoint = %self.endpoint, alias = self.host, why, "cannot route visitors of the endpoint to this server"
             ),
             Progress::Ready | Progress::Pending => {}
         }
-        self.told = Some(seen.clone());
-        // No other thread waits for this one, so it may block. An error means that the core has ended.
-        let _ = self.context.events.blocking_send(Event::Routing(seen));
+        self.names.tell(&self.host, &seen, spec, &self.context.events);
+        self.told = Some(seen);
     }
 }
