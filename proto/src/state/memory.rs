@@ -56,12 +56,13 @@ impl Memory {
 
     /// Whether a store at `self` has lost data that `seen` proves it once had.
     ///
-    /// A later term may legitimately truncate the log, so logs are compared only within one term.
+    /// A leader may truncate the entries of earlier terms, and the node may lose power just afterwards. So logs are compared only
+    /// within one term, and only once they end in an entry of it. Before that, nothing can have been committed in that term.
     #[must_use]
     pub fn is_behind(&self, seen: &Self) -> bool {
         self.incarnation < seen.incarnation
             || self.term < seen.term
-            || (self.term == seen.term && self.durable < seen.durable)
+            || (self.term == seen.term && seen.durable.0 >= seen.term && self.durable < seen.durable)
     }
 }
 
@@ -292,6 +293,13 @@ mod tests {
         let mut check = RollbackCheck::new(Memory { term: 8, durable: (7, 90), ..OWN }, 6, false);
         check.answer(NOW, NodeId(2), Some(OWN));
         assert_eq!(check.judge(NOW, NodeId(1), &voters()), RollbackStatus::Complete);
+    }
+
+    #[test]
+    fn nor_is_one_that_the_leader_of_the_present_term_cut_back() {
+        let own = Memory { term: 8, durable: (7, 90), ..OWN };
+        assert!(!own.is_behind(&Memory { durable: (7, 100), ..own }));
+        assert!(own.is_behind(&Memory { durable: (8, 91), ..own }));
     }
 
     #[test]
