@@ -152,12 +152,18 @@ impl World {
         }
         let before = (self.holders(), self.checker.takeovers(), self.checker.leaders);
         let leader = self.leader().map(|leadership| leadership.node);
+        let rejected_before = std::mem::take(&mut self.once_rejected);
         self.run(self.now + RESTS);
         let after = (self.holders(), self.checker.takeovers(), self.checker.leaders);
         // The primary may follow the holder this late. If that node leads, it then steps down, and an election may take several rounds.
-        let is_primary = self.state.databases.values().any(|record| Some(record.primary) == leader);
+        let is_primary =
+            self.state.databases.values().any(|record| leader.is_none_or(|node| node == record.primary));
         let has_stepped_down = is_primary && (&after.0, after.1) == (&before.0, before.1);
-        if before != after && !has_stepped_down {
+        // Demotions beyond the limit are suspended. When one of them expires, another comes into force again.
+        let mut in_office = before.0.iter().flatten().chain(&leader);
+        let is_demoted_again =
+            in_office.any(|node| rejected_before.contains(node) && self.once_rejected.contains(node));
+        if before != after && !has_stepped_down && !is_demoted_again {
             let what = format!(
                 "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"
             );

@@ -67,6 +67,7 @@ impl Surroundings for World {
     fn on_leaders_rejected(&mut self, node: NodeId) {
         if let Some((_, agent)) = self.hosts.get_mut(&node).and_then(Host::parts) {
             agent.leader.take_if(|leader| agent.decided.rejected_leaders.contains(leader));
+            self.once_rejected.extend(agent.decided.rejected_leaders.iter().filter(|other| **other != node));
         }
         self.tell_raft(node);
     }

@@ -53,6 +53,8 @@ pub struct World {
     pub injected: FaultCounts,
     /// Active faults and their end times.
     pub(super) troubles: BTreeMap<Trouble, u64>,
+    /// The nodes that a peer has rejected as leader at some time.
+    pub(super) once_rejected: BTreeSet<NodeId>,
     pub(super) rng: Rng,
     /// Empty, and kept for its capacity.
     pub(super) effects: Vec<Effect>,
@@ -178,6 +180,7 @@ impl World {
             restarts_keep_leases: false,
             injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
+            once_rejected: BTreeSet::new(),
             rng: Rng::new(rng.bits()),
             effects: Vec::new(),
             queue: BTreeMap::new(),
