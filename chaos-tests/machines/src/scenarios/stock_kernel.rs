@@ -26,6 +26,8 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
 
     laptop.write_site()?;
     laptop.edit_site(SLOW_LEASE.0, SLOW_LEASE.1)?;
+    // This site has no certificate.
+    laptop.edit_site("ports = [80, 443]", "ports = [80]")?;
     laptop.enter(DEPLOY)?;
     laptop.check_firewalls(&SERVERS)?;
     // The first calls of nft may time out under emulation, and the agent repeats them.
