@@ -30,6 +30,8 @@ pub enum Exit {
     Unknown,
     /// The agent has to be started again.
     Again,
+    /// The code of a program that the command has run for the user.
+    Of(u8),
 }
 
 impl Exit {
@@ -42,6 +44,7 @@ impl Exit {
             Self::Degraded => 3,
             Self::Unknown => 4,
             Self::Again => 5,
+            Self::Of(code) => code,
         }
     }
 }

@@ -345,6 +345,7 @@ fn report(id: u64) -> Report {
         access: None,
         upkeep: None,
         pages: BTreeMap::new(),
+        idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
     }

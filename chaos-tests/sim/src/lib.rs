@@ -6,6 +6,7 @@ pub mod cores;
 pub mod database;
 pub mod files;
 pub mod forged_raft;
+pub mod jobs;
 pub mod lease_search;
 pub mod mesh;
 mod models;

@@ -18,7 +18,7 @@ const IN_MESHES: [(Bug, u64); 13] = [
     (Bug::Mesh("ack-before-sync"), 2),
     (Bug::Mesh("vote-not-kept"), 2),
     (Bug::Mesh("wall-clock-lease"), 1),
-    (Bug::Mesh("gate-too-late"), 2),
+    (Bug::Mesh("gate-too-late"), 9),
     (Bug::Mesh("gate-not-shut"), 1),
     (Bug::Mesh("snapshot-not-kept"), 2_294),
     (Bug::OldImage("no-recall"), 1),

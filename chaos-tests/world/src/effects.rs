@@ -87,6 +87,8 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
         Task::StoreIsolations(isolations) => store.isolations = isolations,
         Task::HoldingPage { on, .. } => decided.holding_page = on,
         Task::DatabasePeers(peers) => decided.database_peers = peers,
+        Task::Jobs(orders) => decided.jobs = orders,
+        Task::SendLastChanges(handovers) => decided.handovers = handovers,
         Task::Join => {
             decided.joined = true;
             world.on_joined(node);

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use stead_proto::features::database::Peer;
+use stead_proto::features::files::handover::Handover;
 use stead_proto::features::forwarding::Forwarding;
+use stead_proto::features::jobs::permits::Order;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::memory::{Memories, Memory};
@@ -43,6 +45,9 @@ pub struct Decided {
     pub forwarding: Forwarding,
     /// What the keepers of its databases know of the other servers.
     pub database_peers: BTreeMap<NodeId, Peer>,
+    pub jobs: BTreeMap<Name, Order>,
+    /// The endpoints whose last changes it should send.
+    pub handovers: BTreeMap<Name, Handover>,
 }
 
 /// The parts of one server that effects change directly.

@@ -54,6 +54,9 @@ struct Doctor {
     nodes: Vec<Checkup>,
     /// What to do, the most urgent first.
     todo: Vec<String>,
+    /// What may be intended, and does not count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
 }
 
 impl Document for Doctor {
@@ -188,7 +191,8 @@ fn diagnose(
         if names.is_empty() { what } else { format!("{}: {what}", names.join(", ")) }
     };
     let todo: Vec<String> = todo.into_iter().map(line).collect();
-    Some(Doctor { sound: todo.is_empty(), nodes, todo })
+    let notes = crate::features::jobs::view::on_several_servers(agreement, inspections);
+    Some(Doctor { sound: todo.is_empty(), nodes, todo, notes })
 }
 
 /// A node's parts. If the status does not list the lease gate, it is taken from the node's report.
@@ -377,8 +381,10 @@ fn render(doctor: &Doctor, paint: Paint) -> String {
     } else {
         format!("To do, the most urgent first:\n{}", advice(&doctor.todo).trim_start_matches('\n'))
     };
+    let notes = (!doctor.notes.is_empty())
+        .then(|| format!("Notes:\n{}", advice(&doctor.notes).trim_start_matches('\n')));
     let nodes = doctor.nodes.iter().map(|node| checkup(node, part_width, rung_width, paint));
-    std::iter::once(todo).chain(nodes).collect::<Vec<_>>().join("\n")
+    std::iter::once(todo).chain(notes).chain(nodes).collect::<Vec<_>>().join("\n")
 }
 
 fn checkup(node: &Checkup, part_width: usize, rung_width: usize, paint: Paint) -> String {

@@ -21,10 +21,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
-use stead_proto::features::files::spec::FilesKind;
+use stead_proto::features::files::handover;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
+use stead_proto::report::serves;
 use stead_proto::site::Driver;
 use stead_proto::state::State;
 
@@ -119,10 +120,12 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     session.submitter()?;
     pages::wait_until_checked(session).await;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
-    let DrillPlan { from, to, at, domain, routed, databases } = plan(&Agreement::of(&answers), endpoint)?;
+    let DrillPlan { from, to, at, domain, routed, pauses, databases } =
+        plan(&Agreement::of(&answers), endpoint)?;
     let pages_on = |node| pages::drill::seen_on(&Agreement::of(&answers), endpoint, node);
     let (pages_before, mut page_problem) = (pages_on(from.0), None);
-    let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
+    let within =
+        if routed || pauses { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
     let (visits, cached_visits) = match (at, &domain) {
         (Some(at), _) => (OutageProbe::begin(at).await, None),
         (None, Some(domain)) => progress::during("asking the name servers", visit(domain)).await.unzip(),
@@ -145,7 +148,8 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         if there_ms.is_some() {
             databases_followed = are_protected_on(session, &databases, &to.1).await;
             let arrived = Instant::now();
-            if let Some((before, as_standby)) = pages_before.as_ref().zip(pages_on(to.0)) {
+            if let Some(before) = &pages_before {
+                let as_standby = pages_on(to.0).unwrap_or_default();
                 page_problem =
                     pages::drill::problem_after_move(session, endpoint, to.0, before, as_standby).await;
             }
@@ -183,6 +187,9 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     }
     let end = async |visits: Option<OutageProbe>| Some(visits?.end().await);
     let (waited, cached_waited) = tokio::join!(end(visits), end(cached_visits));
+    // The probe only connects, and a forwarder or the error page accepts that at once.
+    let paused = there_ms.max(back_ms).filter(|_| pauses).map(Duration::from_millis).unwrap_or_default();
+    let [waited, cached_waited] = [waited, cached_waited].map(|waited| Some(waited?.max(paused)));
     // With DNS failover or without a visitor, `--within` limits the time until new visitors reach the server.
     let longest =
         at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
@@ -233,12 +240,18 @@ async fn step(
 }
 
 async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, within: Duration) -> bool {
-    let serves = |agreement: &Agreement<'_>| {
+    let is_served = |agreement: &Agreement<'_>| {
         let holding = agreement.holding(endpoint);
-        holding.agreed && holding.serving == [node].into() && view::routes_to(agreement, endpoint, node)
+        let spec = agreement.state().and_then(|state| state.site.endpoints.get(endpoint));
+        let has_started =
+            spec.zip(agreement.recent_report_of(node)).is_some_and(|(spec, report)| serves(report, spec));
+        holding.agreed
+            && holding.serving == [node].into()
+            && has_started
+            && view::routes_to(agreement, endpoint, node)
     };
     let what = format!("waiting until the other server serves {endpoint}");
-    until_within(session, within, &what, serves).await
+    until_within(session, within, &what, is_served).await
 }
 
 async fn are_protected_on(session: &Session, databases: &[String], primary: &str) -> bool {
@@ -277,6 +290,8 @@ struct DrillPlan {
     domain: Option<(Dns, String, u16)>,
     /// Whether visitors are routed by a DNS service or a provider.
     routed: bool,
+    /// Whether nobody serves while the last changes are sent, or the application starts.
+    pauses: bool,
     databases: Vec<String>,
 }
 
@@ -287,10 +302,9 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     let state = agreement.state().ok_or_else(|| refused("no server answers".into()))?;
     let spec = state.site.endpoints.get(endpoint);
     let spec = spec.ok_or_else(|| Failure::Usage(format!("there is no endpoint {endpoint}")))?;
-    let sqlite = FilesKind::Sqlite { endpoint: endpoint.clone() };
-    if let Some((name, _)) = state.site.files.iter().find(|(_, files)| files.kind == sqlite) {
+    if let Some(name) = state.site.sqlite_of(endpoint).next().filter(|_| state.version < handover::SINCE) {
         return Err(refused(format!(
-            "each move can set the last changes of {name} aside. Use `stead move` while nobody writes"
+            "until all servers are upgraded, each move can set the last changes of {name} aside"
         )));
     }
     let shown = view::mesh(agreement);
@@ -330,6 +344,7 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         at,
         domain: domain.map(|((dns, host), port)| (dns.clone(), host.into(), *port)),
         routed,
+        pauses: state.site.is_cold(spec) || state.site.sqlite_of(endpoint).next().is_some(),
         databases: following(state, endpoint, holder.id, next.id),
     })
 }

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Past events", &["report", "incidents", "cases"]),
     ("Configure", &["apply", "site", "notify", "firewall", "database", "files", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
-    ("Servers", &["invite", "join", "admit", "role", "remove", "unprotect", "agent"]),
+    ("Servers", &["invite", "join", "admit", "role", "remove", "unprotect", "agent", "if-holder"]),
     ("Hostile servers", &["inspect", "accept", "isolate", "readmit", "abuse-report"]),
     ("Lost servers", &["what-if", "recover"]),
     ("Operators and monitoring", &["operator", "metrics"]),

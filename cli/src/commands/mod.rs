@@ -44,7 +44,7 @@ mod what_if;
 mod why;
 
 use crate::exit::{CODES, Exit, Failure};
-use crate::features::{abuse, backup, database, files, firewall, integrity, notify};
+use crate::features::{abuse, backup, database, files, firewall, integrity, jobs, notify};
 use crate::output::Output;
 use clap::{Parser, Subcommand};
 use deploy::DeployArgs;
@@ -70,6 +70,8 @@ enum Command {
     Deploy(DeployArgs),
     Forwarder(companions::ForwarderArgs),
     Relay(companions::RelayArgs),
+    GuardJobs(jobs::command::GuardJobsArgs),
+    IfHolder(jobs::command::IfHolderArgs),
     HostKey(host_key::HostKeyArgs),
     TryChecks(try_checks::TryChecksArgs),
     Init(init::InitArgs),
@@ -131,6 +133,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Deploy(args) => deploy::run(args, global, output),
         Command::Forwarder(_) => companions::run("forwarder", stead_node::features::forwarding::run),
         Command::Relay(_) => companions::run("relay", stead_node::features::database::relay::run),
+        Command::GuardJobs(args) => jobs::command::guard_jobs(args),
+        Command::IfHolder(args) => jobs::command::if_holder(args),
         Command::HostKey(args) => host_key::run(args),
         Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),

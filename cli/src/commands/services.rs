@@ -13,8 +13,8 @@ use serde::Serialize;
 /// List the services and their health on each server
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-STATE is the result of the health check: `healthy`, `ailing` (it fails and is being restarted), `down` or
-`unknown`.
+STATE is the result of the health check: `healthy`, `ailing` (it fails and is being started), `down` or
+`unknown`. A service that runs only on the holder is `standby` on the other servers.
 
 Examples:
   stead services

@@ -21,6 +21,7 @@ pub(crate) mod files;
 pub(crate) mod firewall;
 pub(crate) mod forwarding;
 pub(crate) mod integrity;
+pub(crate) mod jobs;
 pub(crate) mod notify;
 pub(crate) mod pages;
 pub(crate) mod rebuild;

@@ -50,6 +50,8 @@ use crate::{log_events, metrics};
 
 /// How long a leader that stops waits for a slow voter. It serves meanwhile.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
+/// Less than systemd waits for the agent at a shutdown.
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(15);
 
 /// What the steps of the start share.
 struct Starting<'a> {
@@ -296,8 +298,15 @@ impl Starting<'_> {
             features::database::shutdown::leave(self.node.id, self.states(), &self.links.is_shutting_down)
                 .await;
         }
+        let is_leaving = matches!(end, Some(End::Stop | End::Shutdown));
+        if is_leaving && self.states().borrow().site.files.values().any(|spec| spec.writer().is_some()) {
+            // The features must still send the last changes. The core ends by itself afterwards.
+            consensus.announce_commits(ANNOUNCE_TIMEOUT).await;
+            let _ = self.events.send(Event::Stop).await;
+            let _ = tokio::time::timeout(HANDED_OVER_WITHIN, self.events.closed()).await;
+        }
         drop(tasks);
-        if matches!(end, Some(End::Stop | End::Shutdown)) {
+        if is_leaving {
             consensus.announce_commits(ANNOUNCE_TIMEOUT).await;
         }
         let last = if matches!(end, Some(End::Restart)) { Event::Restart } else { Event::Stop };

@@ -11,5 +11,6 @@ pub mod replace;
 pub(crate) mod seccomp;
 pub(crate) mod secret_file;
 pub mod sys;
+pub(crate) mod systemd;
 pub mod text;
 pub mod web;

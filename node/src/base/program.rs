@@ -118,9 +118,13 @@ impl Program {
     }
 
     /// Sends SIGTERM, then SIGKILL after [`GRACE`].
-    pub(crate) async fn stop(mut self) {
+    pub(crate) async fn stop(self) {
+        self.stop_within(GRACE).await;
+    }
+
+    pub(crate) async fn stop_within(mut self, grace: Duration) {
         self.signal(Signal::TERM);
-        let _ = timeout(GRACE, self.ended()).await;
+        let _ = timeout(grace, self.ended()).await;
         self.kill();
         let _ = timeout(GRACE, self.wait()).await;
     }

@@ -1,7 +1,12 @@
 //! The channels between single features and the rest of the agent.
 
+use std::collections::BTreeMap;
+
 use stead_proto::admin::FallbackSeen;
+use stead_proto::features::files::handover::Handover;
 use stead_proto::features::firewall::bans::Bans;
+use stead_proto::features::jobs::permits::Order;
+use stead_proto::id::Name;
 use tokio::sync::{mpsc, watch};
 
 use super::backup::Catalog;
@@ -18,6 +23,8 @@ pub(crate) struct Links {
     pub(crate) certificate_claims: Claims,
     pub(crate) database_peers: watch::Sender<Peers>,
     pub(crate) bans: watch::Sender<Bans>,
+    pub(crate) jobs: watch::Sender<BTreeMap<Name, Order>>,
+    pub(crate) handovers: watch::Sender<BTreeMap<Name, Handover>>,
     /// Whether the machine shuts down.
     pub(crate) is_shutting_down: watch::Sender<bool>,
 

@@ -18,6 +18,7 @@ pub(crate) mod files;
 pub(crate) mod firewall;
 pub mod forwarding;
 pub(crate) mod integrity;
+pub mod jobs;
 pub(crate) mod locks;
 pub mod notify;
 pub(crate) mod pages;
@@ -71,7 +72,7 @@ pub(crate) fn start(
         )
         .run(),
     );
-    tasks.spawn(files::run(context.clone(), calls.files, reads.files));
+    tasks.spawn(files::run(context.clone(), calls.files, reads.files, links.handovers.subscribe()));
     tasks.spawn(
         firewall::Keeper::new(
             context.clone(),
@@ -84,6 +85,7 @@ pub(crate) fn start(
         .run(),
     );
     tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
+    tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe()));
     tasks.spawn(locks::run(context.clone()));
     tasks.spawn(notify::heartbeat::run(context.clone()));
     tasks.spawn(rebuild::run(context.clone(), identity.clone()));

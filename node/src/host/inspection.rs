@@ -40,6 +40,7 @@ impl Findings {
                 &nft::list(&["--json", "list", "chains"]).unwrap_or_default(),
             ),
             banned,
+            scheduled: super::scheduled::find(std::path::Path::new("/")),
         }
     }
 }

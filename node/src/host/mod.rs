@@ -3,6 +3,7 @@
 pub(crate) mod inspection;
 pub(crate) mod logins;
 pub(crate) mod root;
+mod scheduled;
 mod sshd_journal;
 
 pub use root::ROOT_VARIABLE;

@@ -46,7 +46,9 @@ pub const DATABASE_SERVERS_MAX: usize = 5;
 /// A shorter silence is normal between two reports.
 pub const DATABASE_PATIENCE_MS_MIN: u32 = 1_000;
 /// Directories of a site. Each is in every report of its servers.
-pub const DIRECTORIES_MAX: usize = 4;
+pub const DIRECTORIES_MAX: usize = 8;
+/// Of directories, and of backups, before mesh version 11.
+pub const SECTIONS_MAX_AT_FIRST: usize = 4;
 /// The servers that share one. Each asks all others for changes.
 pub const FILES_SERVERS_MAX: usize = 5;
 /// Files in one. Each is in the agent's memory.
@@ -56,7 +58,7 @@ pub const SQLITE_BYTES_MAX: u64 = 1 << 30;
 /// From 1 second to 1 hour.
 pub const FILES_EVERY_MS: core::ops::RangeInclusive<u32> = 1_000..=3_600_000;
 /// Backups of a site. Each is in every report of its servers.
-pub const BACKUPS_MAX: usize = 4;
+pub const BACKUPS_MAX: usize = 8;
 /// The servers and other locations of one backup.
 pub const BACKUP_PLACES_MAX: usize = 8;
 /// From 5 minutes to 7 days.

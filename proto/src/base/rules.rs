@@ -99,6 +99,12 @@ pub enum Rule {
     D5Checkpoint,
     /// A copy that forgets commits after it was chosen is not promoted.
     D6Forgotten,
+
+    // Jobs.
+    /// A new holder waits until the jobs of a silent server are dead.
+    JobsWait,
+    /// A server says that it is idle only by a look that followed its last permit.
+    JobsStopped,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.

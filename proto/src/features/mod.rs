@@ -22,6 +22,7 @@ pub mod files;
 pub mod firewall;
 pub mod forwarding;
 pub mod integrity;
+pub mod jobs;
 pub mod locks;
 pub mod notify;
 pub mod pages;

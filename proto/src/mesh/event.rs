@@ -7,8 +7,10 @@ use crate::features::access::{AccessCheck, AccessResult};
 use crate::features::certificates::seen::CertificateClaim;
 use crate::features::database::Peer;
 use crate::features::fence::FenceOrder;
+use crate::features::files::handover::Handover;
 use crate::features::firewall::bans::Bans;
 use crate::features::forwarding::Forwarding;
+use crate::features::jobs::permits;
 use crate::features::notify::{Notification, Undelivered};
 use crate::features::pages::fetch::Fetch;
 use crate::flood::monitor::TrafficSeen;
@@ -249,6 +251,10 @@ pub enum Task {
     RememberCertificate { node: NodeId, claim: Box<CertificateClaim> },
     /// Tell the databases' keepers and the relay about the other servers.
     DatabasePeers(BTreeMap<NodeId, Peer>),
+    /// Run or stop the jobs of each endpoint. The result is [`Observation::Jobs`].
+    Jobs(BTreeMap<Name, permits::Order>),
+    /// Send the last changes of these endpoints' SQLite databases. The result is [`Observation::Sent`].
+    SendLastChanges(BTreeMap<Name, Handover>),
     /// Close the SSH port for these sources, instead of the earlier ones.
     Ban(Bans),
     /// Log in to another server, or connect to its ports. The result is [`Event::AccessChecked`].

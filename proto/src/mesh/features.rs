@@ -1,6 +1,6 @@
 //! Where the core meets the features: it takes their observations, puts them into reports, and asks them about the data.
 
-use super::{Effect, Mesh};
+use super::{Effect, Mesh, Task};
 use crate::features::absence::observed::OwnDisks;
 use crate::features::access::checks::AccessChecks;
 use crate::features::backup::BackupSeen;
@@ -19,13 +19,16 @@ use crate::features::forwarding::ForwarderSeen;
 use crate::features::integrity;
 use crate::features::integrity::baseline::IntegritySeen;
 use crate::features::integrity::observed::OwnIntegrity;
+use crate::features::jobs::JobsSeen;
+use crate::features::jobs::observed::{OwnJobs, Tenure};
 use crate::features::notify::outbox::Outbox;
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
 use crate::features::rebuild::RebuildSeen;
 use crate::id::{Name, NodeId};
-use crate::report::Report;
+use crate::isolation::Place;
 use crate::report::upkeep::UpkeepSeen;
+use crate::report::{Report, ServiceSeen};
 use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 
@@ -56,6 +59,10 @@ pub enum Observation {
     FullDisk(bool),
     /// How the system files differ from the baseline; `None` if they are not checked.
     Integrity(Option<Box<IntegritySeen>>),
+    Jobs {
+        endpoint: Name,
+        seen: Box<JobsSeen>,
+    },
     /// The public TCP ports of other programs, each with the name of its program.
     Listening(Vec<(u16, String)>),
     /// The servers that a provider has locked, each with the name of that provider.
@@ -66,6 +73,11 @@ pub enum Observation {
     Pings(BTreeMap<Name, Option<String>>),
     /// This server's part in a rebuild, if it has one.
     Rebuild(Option<RebuildSeen>),
+    /// The successor has the last changes of a SQLite database, for the handover that began then.
+    Sent {
+        name: Name,
+        begun: Instant,
+    },
 }
 
 /// The features' parts in the core.
@@ -80,6 +92,7 @@ pub(super) struct Features {
     files: OwnFiles,
     firewall: OwnFirewall,
     integrity: OwnIntegrity,
+    pub(super) jobs: OwnJobs,
     pub(super) outbox: Outbox,
     pub(super) pages: OwnPages,
     /// Passed on to the reports unread.
@@ -151,6 +164,10 @@ impl Mesh {
                 features.integrity.take(seen);
                 Reaction::REPORT
             }
+            Observation::Jobs { endpoint, seen } => {
+                features.jobs.take(&endpoint, *seen);
+                Reaction::BOTH
+            }
             Observation::Listening(ports) => {
                 features.access.take_listening(ports);
                 Reaction::NONE
@@ -170,6 +187,10 @@ impl Mesh {
             Observation::Rebuild(seen) => {
                 features.upkeep.rebuild = seen;
                 Reaction::BOTH
+            }
+            Observation::Sent { name, begun } => {
+                self.handovers.take_sent(&name, begun);
+                Reaction::RECONSIDER
             }
         }
     }
@@ -193,17 +214,64 @@ impl Mesh {
             access: features.access.seen(context),
             upkeep: (upkeep != UpkeepSeen::default()).then(|| Box::new(upkeep)),
             pages: features.pages.seen(now),
+            idle: features.jobs.idle(now),
             ..report
         }
     }
 
     /// Features have no timers: they run with each report of this node.
     pub(super) fn run_features(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.advance_handovers(now, out);
+        // A request could write into a database whose last changes are sent.
+        let may_fetch = self.handovers.is_empty();
         let (context, features) = self.context_and_features();
         database::observed::publish_peers(context, now, out);
         features.firewall.ban_attackers(context, now, out);
         features.access.start_due(context, now, out);
-        features.pages.run(context, now, out);
+        if may_fetch {
+            features.pages.run(context, now, out);
+        }
+    }
+
+    /// Runs before this node's report `next`, so that it shows the result.
+    pub(super) fn run_jobs(&mut self, now: Instant, next: Place, out: &mut Vec<Effect>) {
+        let tenure = |name: &Name| {
+            let (is_leaving, is_data_writable) = (self.handovers.has(name), self.is_data_writable(now, name));
+            Some((
+                name.clone(),
+                Tenure { since: self.leases.held_since(now, name)?, is_leaving, is_data_writable },
+            ))
+        };
+        let tenures = self.serving().keys().filter_map(tenure).collect();
+        let mut jobs = core::mem::take(&mut self.features.jobs);
+        let orders = jobs.run(self.context(), now, next, &tenures);
+        out.extend(orders.map(|orders| Effect::Task(Task::Jobs(orders))));
+        let mut health = jobs.health(self.context(), now, |name| self.health.checked(name));
+        // Peers would take a healthy holder whose gate is closed for a hostile one.
+        let leaving = self.state.site.endpoints.iter().filter(|(name, _)| self.handovers.has(name));
+        for name in leaving.flat_map(|(_, spec)| &spec.services) {
+            if health.get(name).or(self.health.checked(name)) == Some(&ServiceSeen::Healthy) {
+                health.insert(name.clone(), ServiceSeen::Ailing("its last changes are being sent".into()));
+            }
+        }
+        self.features.jobs = jobs;
+        if self.health.overrule(health) {
+            self.forwarding.expedite();
+            self.reconsider_all(now, out);
+        }
+    }
+
+    /// Whether each database has a primary that lives, and the log names this node as the writer of the SQLite databases.
+    fn is_data_writable(&self, now: Instant, endpoint: &Name) -> bool {
+        let (state, site) = (&self.state, &self.state.site);
+        let has_primary = |name| {
+            let primary = state.databases.get(name).map(|record| record.primary);
+            primary.is_some_and(|node| node == self.me || self.peer_table.fresh_report(now, node).is_some())
+        };
+        let is_writer = |name| state.files_holder(name).is_some_and(|(holder, _)| holder == self.me);
+        let mut databases =
+            site.databases.iter().filter(|(_, spec)| spec.endpoint.as_ref().is_none_or(|of| of == endpoint));
+        databases.all(|(name, _)| has_primary(name)) && site.sqlite_of(endpoint).all(is_writer)
     }
 
     /// An isolated node has no majority either, but its peers tell of that.
@@ -233,6 +301,10 @@ impl Mesh {
     pub(super) fn has_bad_data(&self) -> bool {
         self.features.disks.full_since(&self.state).is_some()
             || self.features.files.holds_mistake(self.context())
+    }
+
+    pub(super) fn holds_mistake_in(&self, files: &Name) -> bool {
+        self.features.files.is_held(files)
     }
 
     /// Whether this server's data may be of any age.

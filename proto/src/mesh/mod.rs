@@ -60,6 +60,7 @@ use reports::Reporter;
 use sanctions::Sanctions;
 use serving::address_conflicts::Probes;
 use serving::forwarding::ForwardingState;
+use serving::handover::Handovers;
 use serving::leases::Leases;
 use serving::rollback_check::{Joining, Phase};
 use serving::shutdown::Shutdown;
@@ -117,6 +118,7 @@ pub struct Mesh {
     // Serving.
     joining: Joining,
     leases: Leases,
+    handovers: Handovers,
     probes: Probes,
     tiebreak: Tiebreak,
     forwarding: ForwardingState,
@@ -155,6 +157,7 @@ impl Mesh {
             features: Features::default(),
             joining,
             leases: Leases::new(now, start.records, start.uplink),
+            handovers: Handovers::default(),
             probes: Probes::default(),
             tiebreak: Tiebreak::new(start.seed),
             forwarding: ForwardingState::default(),
@@ -267,11 +270,11 @@ impl Mesh {
             Event::Checked(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
             Event::Proposed { proposal, done } => self.leader_loop.ended(now.at, proposal, done),
-            Event::Stop => self.stop(now.at, out),
+            Event::Stop => self.begin_stop(now.at, out),
             Event::Restart => self.begin_restart(now.at, out),
         }
         self.settle(now, out);
-        self.finish_restart(now.at, out);
+        self.finish_shutdown(now.at, out);
         self.settle_forwarding(now.at, out);
     }
 

@@ -16,6 +16,8 @@ const STALL_REPORTED_FOR: Span = Span::from_ms(5_000);
 #[derive(Debug)]
 pub(super) struct OwnHealth {
     services: BTreeMap<Name, ServiceSeen>,
+    /// What counts in place of the checks: for jobs, and during a handover.
+    overruled: BTreeMap<Name, ServiceSeen>,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -26,6 +28,7 @@ impl OwnHealth {
     pub(super) fn new(gate: GateSeen) -> Self {
         Self {
             services: BTreeMap::new(),
+            overruled: BTreeMap::new(),
             gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -34,13 +37,21 @@ impl OwnHealth {
     }
 
     pub(super) fn service(&self, name: &Name) -> Option<&ServiceSeen> {
+        self.overruled.get(name).or_else(|| self.checked(name))
+    }
+
+    pub(super) fn checked(&self, name: &Name) -> Option<&ServiceSeen> {
         self.services.get(name)
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn overrule(&mut self, health: BTreeMap<Name, ServiceSeen>) -> bool {
+        core::mem::replace(&mut self.overruled, health) != self.overruled
     }
 
     /// Only the services of the current site: checks of an earlier one may still deliver results.
     pub(super) fn services_of(&self, site: &Site) -> Vec<(Name, ServiceSeen)> {
-        let current = self.services.iter().filter(|(name, _)| site.services.contains_key(*name));
-        current.map(|(name, seen)| (name.clone(), seen.clone())).collect()
+        site.services.keys().filter_map(|name| Some((name.clone(), self.service(name)?.clone()))).collect()
     }
 
     pub(super) const fn gate(&self) -> &GateSeen {

@@ -3,6 +3,7 @@
 use super::{Effect, Mesh, Now, Task};
 use crate::codec;
 use crate::id::{Name, NodeId, PublicKey};
+use crate::isolation::Place;
 use crate::lease::Lease;
 use crate::limits::{PATIENCE, REPORT_EVERY, REPORT_FRAME_BYTES_MAX, REPORT_GAP_MIN};
 use crate::liveness::Row;
@@ -57,6 +58,8 @@ impl Mesh {
 
     /// Sends a report to all peers.
     pub(super) fn report(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let next = Place { incarnation: self.reporter.incarnation, sequence: self.reporter.sequence + 1 };
+        self.run_jobs(now.at, next, out);
         let mut report = self.compose_report(now);
         let sign =
             |report: &Report| self.reporter.key.sign_for(self.state.cluster, self.state.version, report);

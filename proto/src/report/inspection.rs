@@ -1,5 +1,6 @@
 //! What a server tells about itself on request: its listening programs, its logins and its changed files.
 
+use crate::codec::versions::is_default;
 use crate::features::integrity::baseline::FileChange;
 use crate::site::Ports;
 use crate::site::guard::Prefix;
@@ -20,6 +21,9 @@ pub struct Inspection {
     /// Other firewalls that refuse connections by default.
     pub other_firewalls: Vec<String>,
     pub banned: Vec<Prefix>,
+    /// The operator's own timers and cron jobs that run whether or not this server is the holder.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scheduled: Vec<String>,
 }
 
 /// A socket that other hosts may reach.

@@ -37,7 +37,13 @@ use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
 use crate::site::{EndpointSpec, Site};
-use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    sync::Arc,
+    vec::Vec,
+};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -100,6 +106,9 @@ pub struct Report {
     /// By endpoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pages: BTreeMap<Name, PagesSeen>,
+    /// The endpoints of which it runs no job.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub idle: BTreeSet<Name>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -268,7 +277,7 @@ impl Report {
     pub fn shorten(&mut self) {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
-        (self.backups, self.files, self.pages) = Default::default();
+        (self.backups, self.files, self.pages, self.idle) = Default::default();
         (self.firewall, self.access, self.upkeep) = (None, None, None);
         for seen in self.integrity.iter_mut() {
             seen.updates.clear();

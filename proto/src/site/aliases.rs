@@ -24,7 +24,8 @@ impl EndpointSpec {
 
     /// All names that stead points to the holder, with their DNS services. The main one is the first.
     pub fn domains(&self) -> impl Iterator<Item = (&Dns, &str)> {
-        let aliases = self.aliases.iter().filter_map(|alias| Some((alias.dns.as_ref()?, alias.host.as_str())));
+        let aliases =
+            self.aliases.iter().filter_map(|alias| Some((alias.dns.as_ref()?, alias.host.as_str())));
         self.domain().into_iter().chain(aliases)
     }
 }
@@ -46,7 +47,9 @@ pub(super) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
             let lower_case = host.to_ascii_lowercase();
             if !is_host(host) || !host.contains('.') || host.contains([':', '*', '/']) {
                 complain(format!("{host:?} is no name; write for example \"example.net\""));
-            } else if !own.insert(lower_case.clone()) || (dns.is_some() && !written.insert(lower_case)) {
+                continue;
+            }
+            if !own.insert(lower_case.clone()) || (dns.is_some() && !written.insert(lower_case)) {
                 complain(format!("{host} is named twice in the site"));
             }
             match dns {

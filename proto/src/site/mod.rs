@@ -21,7 +21,7 @@ pub use reload::Reload;
 pub use watch::Watch;
 pub mod service;
 
-use crate::codec::versions::is_default;
+use crate::codec::versions::{MeshVersion, is_default};
 use crate::dns::Dns;
 use crate::features;
 use crate::features::abuse::spec::AbuseSpec;
@@ -32,7 +32,7 @@ use crate::features::database::spec::DatabaseSpec;
 use crate::features::fence::spec::FencePolicy;
 use crate::features::files::spec::FilesSpec;
 use crate::features::firewall::spec::Firewall;
-use crate::features::forwarding::Forward;
+use crate::features::forwarding::{Forward, Serve};
 use crate::features::integrity::spec::IntegrityPolicy;
 use crate::features::notify::heartbeat::Heartbeat;
 use crate::features::notify::spec::Channel;
@@ -203,6 +203,11 @@ impl Site {
     /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<SettingError> {
+        self.check_for(MeshVersion::NEWEST)
+    }
+
+    /// The same within the limits of a mesh version, whose nodes must all come to one result.
+    pub(crate) fn check_for(&self, version: MeshVersion) -> Vec<SettingError> {
         let mut errors = Vec::new();
         let mut report_error = |key: String, text: String| errors.push(SettingError { key, text });
         if self.services.len() > SERVICES_MAX {
@@ -241,8 +246,8 @@ impl Site {
         self.check_fence_tokens(&mut report_error);
         features::certificates::spec::check(&self.certificates, &mut report_error);
         features::database::spec::check(&self.databases, &self.endpoints, &mut report_error);
-        features::files::spec::check(self, &mut report_error);
-        features::backup::spec::check(self, &mut report_error);
+        features::files::spec::check(self, version, &mut report_error);
+        features::backup::spec::check(self, version, &mut report_error);
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
         self.integrity.check(&mut report_error);
         self.watch.check(&mut report_error);
@@ -252,6 +257,7 @@ impl Site {
         self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
         features::pages::spec::check(self, &mut report_error);
         features::notify::heartbeat::check(self, &mut report_error);
+        features::jobs::spec::check(self, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(features::notify::spec::check(&self.notify));
@@ -370,6 +376,11 @@ impl EndpointSpec {
         dns.zip(self.host.as_deref())
     }
 
+    #[must_use]
+    pub fn is_served_by_all(&self) -> bool {
+        self.forward.as_ref().is_some_and(|forward| forward.serve == Serve::All)
+    }
+
     /// Whether visitors connect to the holder's own addresses, where only the ports identify the endpoint.
     #[must_use]
     pub fn arrives_at_servers(&self) -> bool {
@@ -457,28 +468,28 @@ impl EndpointSpec {
 }
 
 fn check_dns(dns: &Dns, host: &str, report_error: &mut impl FnMut(&str, String)) {
-        if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
-            report_error(
-                "dns.zone",
-                format!(
-                    "{host} is not in the zone {:?}; write the end of the name, such as \"example.org\"",
-                    dns.zone
-                ),
-            );
-        }
-        if !dns::TTL_S.contains(&dns.ttl_s) {
-            let (least, most) = (dns::TTL_S.start(), dns::TTL_S.end());
-            report_error("dns.ttl", format!("{} s; choose between {least} s and {most} s", dns.ttl_s));
-        }
-        check_token_file("dns", &dns.token_file, report_error);
-        let is_url =
-            |server: &str| server.split_once("://").is_some_and(|(_, rest)| rest.split('/').all(is_part));
-        if !dns.server.as_deref().is_none_or(|server| is_host(server) || is_url(server)) {
-            report_error(
-                "dns.server",
-                "write the name or the address of the name server, such as \"ns1.example.org\"".into(),
-            );
-        }
+    if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
+        report_error(
+            "dns.zone",
+            format!(
+                "{host} is not in the zone {:?}; write the end of the name, such as \"example.org\"",
+                dns.zone
+            ),
+        );
+    }
+    if !dns::TTL_S.contains(&dns.ttl_s) {
+        let (least, most) = (dns::TTL_S.start(), dns::TTL_S.end());
+        report_error("dns.ttl", format!("{} s; choose between {least} s and {most} s", dns.ttl_s));
+    }
+    check_token_file("dns", &dns.token_file, report_error);
+    let is_url =
+        |server: &str| server.split_once("://").is_some_and(|(_, rest)| rest.split('/').all(is_part));
+    if !dns.server.as_deref().is_none_or(|server| is_host(server) || is_url(server)) {
+        report_error(
+            "dns.server",
+            "write the name or the address of the name server, such as \"ns1.example.org\"".into(),
+        );
+    }
 }
 
 fn check_token_file(of: &str, path: &str, report_error: &mut impl FnMut(&str, String)) {

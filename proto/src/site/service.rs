@@ -6,6 +6,7 @@
 //! health check unbounded, split an HTTP request, or be taken for an option by `systemctl`.
 
 use crate::codec::versions::is_default;
+use crate::features::jobs::spec::Job;
 use crate::id::Name;
 use crate::limits::{
     BACKOFF_MS_MAX, BACKOFF_MS_MIN, CHECK_EVERY_MS_MAX, CHECK_EVERY_MS_MIN, CHECK_HOST_BYTES_MAX,
@@ -60,6 +61,9 @@ pub struct Service {
     pub fall: u8,
     /// `None` if the agent must not restart it.
     pub restart: Option<Restart>,
+    /// `None` if it runs on all servers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub job: Option<Job>,
 }
 
 /// A health check, which each node runs locally. It tries the addresses of `localhost` first, then any other
@@ -171,7 +175,7 @@ impl Service {
             Check::Http { .. } | Check::Tcp { .. } | Check::Socket { .. } => (EVERY_MS, TIMEOUT_MS),
             Check::Exec { .. } => (EXEC_EVERY_MS, EXEC_TIMEOUT_MS),
         };
-        Self { name, check, every_ms, timeout_ms, rise: RISE, fall: FALL, restart: None }
+        Self { name, check, every_ms, timeout_ms, rise: RISE, fall: FALL, restart: None, job: None }
     }
 
     /// Returns all validation errors.

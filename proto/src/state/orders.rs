@@ -148,7 +148,7 @@ impl State {
         if base != newest {
             return Err(Refusal::Stale { base, newest });
         }
-        let errors = site.check();
+        let errors = site.check_for(self.version);
         if !errors.is_empty() {
             return Err(self.refuse_site(errors));
         }

@@ -236,6 +236,7 @@ fn report() -> impl Strategy<Value = Report> {
                     access: None,
                     upkeep: None,
                     pages: Default::default(),
+                    idle: Default::default(),
                     routing: Vec::new(),
                     forwarder: None,
                 }

@@ -62,6 +62,7 @@ pub(crate) fn inspection() -> Inspection {
         changes: Some(seen().changes),
         other_firewalls: vec!["ufw".into()],
         banned: vec![network()],
+        scheduled: Vec::new(),
     }
 }
 

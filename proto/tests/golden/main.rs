@@ -22,6 +22,7 @@ mod frames;
 mod generate;
 mod hosts;
 mod identity;
+mod jobs;
 mod largest;
 mod messages;
 mod notify;
@@ -65,6 +66,7 @@ pub(crate) fn all() -> Samples {
     upkeep::add(&mut samples);
     pages::add(&mut samples);
     aliases::add(&mut samples);
+    jobs::add(&mut samples);
     samples
 }
 

@@ -125,6 +125,7 @@ fn first() -> Report {
         access: None,
         upkeep: None,
         pages: Default::default(),
+        idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
     }
@@ -158,6 +159,7 @@ pub(crate) fn full() -> Report {
         access: None,
         upkeep: None,
         pages: Default::default(),
+        idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -49,7 +49,9 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.wait_for("stead status")?;
 
     println!("the key may no longer change the second zone");
-    laptop.shell.run("sed -i '/example.net/s/grant stead/deny stead/' /etc/bind/named.conf.local; rndc reconfig")?;
+    laptop
+        .shell
+        .run("sed -i '/example.net/s/grant stead/deny stead/' /etc/bind/named.conf.local; rndc reconfig")?;
     laptop.try_to_enter("timeout 20 stead move www --to web1")?;
     wait_for_problem("example.net: .*does not let the key")?;
     laptop.wait_for(&format!("{VISIT} | grep 'second site on web1'"))?;

@@ -3,10 +3,12 @@
 mod data;
 mod domains;
 mod everyday;
+mod jobs;
 mod mistakes;
 mod outages;
 mod readme;
 mod recovery;
+mod sqlite;
 mod standby;
 mod stock_kernel;
 
@@ -165,6 +167,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         outages::raise_alarms,
     ),
     on_trixie("domains", "Two sites in two zones move together", WITH_SHOP, domains::play),
+    on_trixie(
+        "jobs",
+        "Four kinds of job never overlap, through 50 moves and faults",
+        &[laptop::IMAGE, jobs::SITE.image, SERVER],
+        jobs::play,
+    ),
+    on_trixie(
+        "sqlite-moves",
+        "50 moves of a site with four SQLite databases lose no row",
+        WITH_SHOP,
+        sqlite::play,
+    ),
     Scenario {
         name: "late-token",
         about: "The operator deploys without the DNS token, and brings it later",

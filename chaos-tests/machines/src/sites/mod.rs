@@ -71,7 +71,23 @@ pub(crate) const SHOP: Site = Site {
     uploads: "/srv/shop/uploads",
 };
 
+/// An application on four SQLite databases. It needs no relay.
+pub(crate) const NOTES: Site = Site {
+    install: include_str!("notes.sh"),
+    title: "notes",
+    list_writes: "cd /srv/notes/storage; runuser -u www-data -- sqlite3 main.db -cmd '.timeout 5000' \"attach 'cache.db' as a;
+        attach 'queue.db' as b; attach 'cable.db' as c; select text from main.notes intersect select text from a.notes
+        intersect select text from b.notes intersect select text from c.notes\"",
+    uploads: "/srv/notes/uploads",
+    ..SHOP
+};
+
 impl Site {
+    /// The same site on machines with other packages.
+    pub(crate) const fn on(self, image: Image) -> Self {
+        Self { image, ..self }
+    }
+
     /// Boots what the README asks for: web1, which serves this site; web2, set up in the same way; and an empty tiny.
     /// None of them has stead. Returns once a visitor is served.
     pub(crate) fn boot(&'static self, world: &mut World) -> anyhow::Result<(Laptop, Visitor)> {

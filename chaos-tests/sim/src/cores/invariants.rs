@@ -86,6 +86,7 @@ impl Checker {
                     Task::AppendHistory(_)
                         | Task::RememberCertificate { .. }
                         | Task::DatabasePeers(_)
+                        | Task::Jobs(_)
                         | Task::Ban(_)
                         | Task::CheckAccess(_)
                 )

@@ -58,7 +58,7 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
             ),
             FilesKind::Sqlite { endpoint } => format!(
                 "{path} is taken from {}, which should hold {endpoint} now. A different database on another server is set aside. \
-                 Install sqlite3 on {servers}. When {endpoint} moves, the last {} s of changes may be set aside too.",
+                 Install sqlite3 on {servers}. If the holder of {endpoint} is lost, the last {} s of changes may be set aside too.",
                 spec.on.first()?,
                 spec.every_ms / 1_000
             ),

@@ -110,10 +110,12 @@ fn services(facts: &Facts<'_>) -> Vec<Finding> {
         )
     });
     let unrestarted =
-        site.services.iter().filter(|(_, service)| service.restart.is_none()).map(|(name, _)| {
-            let text = format!("stead may not restart the service {name} if it hangs.");
-            Finding::advice("restart", text, format!("Add `restart` under [service.{name}] {APPLY}."))
-        });
+        site.services.iter().filter(|(_, service)| service.restart.is_none() && service.job.is_none()).map(
+            |(name, _)| {
+                let text = format!("stead may not restart the service {name} if it hangs.");
+                Finding::advice("restart", text, format!("Add `restart` under [service.{name}] {APPLY}."))
+            },
+        );
     unchecked.chain(unrestarted).collect()
 }
 

@@ -54,14 +54,17 @@ pub(super) fn without_effects(site: &Site) -> Site {
     if site.endpoints.is_empty() {
         return site.clone();
     }
-    let watched =
-        |(name, service): (&Name, &Service)| (name.clone(), Service { restart: None, ..service.clone() });
+    let is_needed = |name: &Name| site.endpoints.values().any(|spec| spec.services.contains(name));
+    let watched = |(name, service): (&Name, &Service)| {
+        let harmless = Service { restart: None, job: None, ..service.clone() };
+        (service.job.is_none() || is_needed(name)).then(|| (name.clone(), harmless))
+    };
     let mut watch = site.watch.clone();
     // Otherwise the site's own ports would be reported as open by mistake.
     watch.ports.extend(site.public_ports().into_iter().map(Ports::tcp));
     watch.ports.truncate(FIREWALL_RULES_MAX);
     Site {
-        services: site.services.iter().map(watched).collect(),
+        services: site.services.iter().filter_map(watched).collect(),
         charter: MembershipPolicy { tiebreaker: None, ..site.charter.clone() },
         guard: site.guard.clone(),
         integrity: site.integrity.clone(),

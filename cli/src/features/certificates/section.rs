@@ -2,7 +2,7 @@
 
 use crate::files::document::Table;
 use crate::files::site_file::toml_text::{Lines, key, list, quoted};
-use crate::files::site_file::{endpoint, reload};
+use crate::files::site_file::{domain, reload};
 use std::collections::BTreeSet;
 use stead_proto::dns::{Dns, TTL_S_DEFAULT, is_within};
 use stead_proto::features::certificates::spec::{CertificateSpec, LETS_ENCRYPT};
@@ -19,7 +19,7 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> CertificateSpec {
     let normal = |name: &String| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     let names: Option<BTreeSet<String>> = names.map(|names| names.iter().map(normal).collect());
     let dns = match table.get("dns") {
-        Some(value) => value.table().and_then(|table| endpoint::dns(&table)),
+        Some(value) => value.table().and_then(|table| domain::dns(&table)),
         None => names.as_ref().and_then(|names| inherited_dns(table, site, names)),
     };
     let (names, dns) = names.zip(dns).unwrap_or_else(placeholder);
@@ -62,7 +62,7 @@ fn placeholder() -> (BTreeSet<String>, Dns) {
 pub(crate) fn write(name: &Name, spec: &CertificateSpec) -> String {
     let mut lines = Lines::under(&format!("[certificate.{}]", key(name)));
     lines.set("names", list(&Vec::from_iter(spec.names.iter().cloned())));
-    lines.set("dns", endpoint::write_dns(&spec.dns));
+    lines.set("dns", domain::write_dns(&spec.dns));
     lines.set("ca", quoted(&spec.ca));
     let CertificateSpec { ca_root_file, directory, group, .. } = spec;
     lines.set_texts([

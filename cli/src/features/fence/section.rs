@@ -1,7 +1,8 @@
 //! Reads and writes `[fence]`, the policy for fencing isolated servers.
 
 use crate::files::document::{Table, Value};
-use crate::files::site_file::endpoint::{region, url};
+use crate::files::site_file::domain::url;
+use crate::files::site_file::endpoint::region;
 use crate::files::site_file::toml_text::{Lines, account, list, names, quoted};
 use crate::words::{day, midnight};
 use std::collections::BTreeMap;

@@ -29,11 +29,17 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     for (endpoint, spec) in
         state.site.endpoints.iter().filter(|(name, _)| !state.site.pages_of(name).is_empty())
     {
+        let is_cold = state.site.is_cold(spec);
+        found.extend(is_cold.then(|| {
+            let text = format!("The application of {endpoint} is stopped on the standbys, so only a drill shows that it works there.");
+            Finding::advice("pages", text, format!("Run `stead drill {endpoint}` after each deployment."))
+        }));
         for (node, status) in facts
             .statuses()
             .filter(|(node, status)| state.candidates().contains(node) && serves(&status.own, spec))
         {
-            if !status.own.pages.get(endpoint).is_some_and(PagesSeen::is_checked) {
+            let fetches = !is_cold || status.own.holds(endpoint);
+            if fetches && !status.own.pages.get(endpoint).is_some_and(PagesSeen::is_checked) {
                 let text = format!("{} has not checked the pages of {endpoint} yet.", state.name_of(node));
                 found.push(Finding::blocking("pages", text, "Run `stead away` again in a minute."));
             }

@@ -1,7 +1,7 @@
 //! Reads and writes `[rebuild]`.
 
 use crate::files::document::{Table, Value, ms_text};
-use crate::files::site_file::endpoint::url;
+use crate::files::site_file::domain::url;
 use crate::files::site_file::toml_text::{Lines, list, quoted};
 use stead_proto::features::rebuild::spec::{Account, Package, RebuildPolicy, ServerSource, ServerTemplate};
 use stead_proto::limits::REBUILD_AFTER_MS;

@@ -1,7 +1,7 @@
 //! Reads and writes `aliases` of an endpoint.
 
+use super::domain::{dns, host, write_dns};
 use super::toml_text::quoted;
-use super::endpoint::{dns, host, write_dns};
 use crate::files::document::Value;
 use stead_proto::dns::{Dns, is_within};
 use stead_proto::site::aliases::Alias;

@@ -5,6 +5,7 @@
 
 mod aliases;
 mod charter;
+pub(crate) mod domain;
 pub(crate) mod endpoint;
 pub(crate) mod guard;
 pub(crate) mod holding;
@@ -220,7 +221,15 @@ pub(crate) fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d
 /// Translates a validation error into the keys, units and lines of the file.
 fn to_problem(lines: &Lines, error: SettingError) -> Problem {
     let SettingError { key, text } = error;
-    let Some(rest) = key.strip_prefix("service.") else { return lines.problem(&key, text) };
+    // The texts about a service's check complete a sentence that begins with "write".
+    let is_of_job = key
+        .rsplit('.')
+        .next()
+        .is_some_and(|last| ["run", "unit", "container", "endpoint", "restart"].contains(&last))
+        && !key.ends_with(".restart.unit");
+    let Some(rest) = key.strip_prefix("service.").filter(|_| !is_of_job) else {
+        return lines.problem(&key, text);
+    };
     let text = if rest.contains("_ms") { in_units(&text).unwrap_or(text) } else { text };
     let rest = rest.replace("_ms", "").replace(".check.command", ".check.exec");
     lines.problem(&format!("service.{rest}"), format!("write {text}"))

@@ -1,6 +1,7 @@
 //! Reads and writes `[service.NAME]`.
 
 use super::toml_text::{Lines, key, list, quoted};
+use crate::features::jobs;
 use crate::files::document::{Table, Value, ms_text};
 use std::collections::BTreeMap;
 use stead_proto::id::Name;
@@ -21,8 +22,15 @@ const COMMAND_EXAMPLE: &str = "[\"/usr/local/bin/check\", \"--quick\"]";
 
 /// Invalid values are reported and replaced by placeholders.
 pub(crate) fn read(name: Name, table: Table<'_>, endpoints: &Endpoints) -> Service {
-    let check = table.require("check", CHECK_EXAMPLE).and_then(|value| check(&value, endpoints));
-    let mut service = Service::new(name, check.unwrap_or(Check::Tcp { port: 1 }));
+    let job = jobs::section::read(&table, endpoints);
+    let is_optional =
+        table.get("run").is_some_and(|run| run.text().is_none_or(|word| !word.eq_ignore_ascii_case("all")));
+    let value = if is_optional { table.get("check") } else { table.require("check", CHECK_EXAMPLE) };
+    let mut service = match (value.and_then(|value| check(&value, endpoints)), &job) {
+        (None, Some(job)) => jobs::section::without_check(name, job),
+        (check, _) => Service::new(name, check.unwrap_or(Check::Tcp { port: 1 })),
+    };
+    service.job = job;
     if let Some(ms) = ms(&table, "every", CHECK_EVERY_MS_MIN..=CHECK_EVERY_MS_MAX, "100ms") {
         service.every_ms = ms;
     }
@@ -185,6 +193,7 @@ pub(crate) fn write(service: &Service) -> String {
         Check::Exec { command } => format!("{{ exec = {} }}", list(command)),
         Check::Socket { path } => format!("{{ unix = {} }}", quoted(path)),
     };
+    service.job.iter().for_each(|job| jobs::section::write(&mut lines, job));
     lines.set("check", check);
     lines.set("every", quoted(&ms_text(service.every_ms)));
     lines.set("timeout", quoted(&ms_text(service.timeout_ms)));

@@ -280,7 +280,7 @@ pub struct Service {
 pub struct ServiceAt {
     /// The node's name.
     pub node: String,
-    /// `healthy`, `ailing` (failing, and being restarted), `down` or `unknown`.
+    /// `healthy`, `ailing` (failing, and being started), `down`, `standby` (it runs only on the holder) or `unknown`.
     pub state: &'static str,
     /// Why it is not healthy.
     pub reason: Option<String>,

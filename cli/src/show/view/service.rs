@@ -1,8 +1,8 @@
 //! One service on all nodes that may serve.
 
 use crate::agreement::Agreement;
+use crate::features::jobs;
 use crate::json::{Service, ServiceAt};
-use stead_proto::id::Name;
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::ServiceSeen;
 use stead_proto::roster::Member;
@@ -17,6 +17,7 @@ pub(super) fn service(agreement: &Agreement<'_>, service: &service::Service) -> 
     Service {
         name: service.name.to_string(),
         check: match &service.check {
+            _ if jobs::section::checks_only_that_it_runs(service) => "it runs".into(),
             Check::Http { socket: Some(socket), path, .. } => format!("http {socket}:{path}"),
             Check::Http { port, path, tls: true, .. } => format!("https :{port}{path}"),
             Check::Http { port, path, .. } => format!("http :{port}{path}"),
@@ -29,14 +30,17 @@ pub(super) fn service(agreement: &Agreement<'_>, service: &service::Service) -> 
             RestartHow::Command(command) => format!("command {}", command.join(" ")),
         }),
         endpoints: needing.map(|(name, _)| name.to_string()).collect(),
-        nodes: members.map(|member| at(agreement, member, &service.name)).collect(),
+        nodes: members.map(|member| at(agreement, member, service)).collect(),
     }
 }
 
-fn at(agreement: &Agreement<'_>, member: &Member, service: &Name) -> ServiceAt {
+fn at(agreement: &Agreement<'_>, member: &Member, service: &service::Service) -> ServiceAt {
     let report = agreement.report_of(member.id);
-    let seen = report.and_then(|(_, report)| report.services.iter().find(|(name, _)| name == service));
+    let seen = report.and_then(|(_, report)| report.services.iter().find(|(name, _)| *name == service.name));
+    let is_stopped =
+        service.job.as_ref().zip(report).is_some_and(|(job, (_, report))| !report.holds(&job.endpoint));
     let (state, reason) = match seen.map(|(_, seen)| seen) {
+        Some(ServiceSeen::Healthy) if is_stopped => ("standby", Some("it runs only on the holder".into())),
         Some(ServiceSeen::Healthy) => ("healthy", None),
         Some(ServiceSeen::Ailing(why)) => ("ailing", Some(why.clone())),
         Some(ServiceSeen::Down(why)) => ("down", Some(why.clone())),

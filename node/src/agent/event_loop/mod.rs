@@ -4,6 +4,5 @@ pub(super) mod event_queue;
 pub(super) mod promise_log;
 pub(super) mod realtime;
 pub(super) mod run;
-pub(super) mod systemd;
 pub(super) mod task_queue;
 pub(super) mod worker;

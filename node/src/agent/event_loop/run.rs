@@ -22,7 +22,6 @@ use tokio::sync::watch;
 
 use super::event_queue::{EventQueue, Work};
 use super::promise_log::PromiseLog;
-use super::systemd::Systemd;
 use super::task_queue::{self, TaskQueue};
 use crate::agent::endpoint::addresses::gated;
 use crate::agent::endpoint::driver_queue::{DriverHandle, DriverJob};
@@ -32,6 +31,7 @@ use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
 use crate::base::clock::Clock;
+use crate::base::systemd::Systemd;
 use crate::log_events;
 use crate::transport::Directory;
 

@@ -67,6 +67,8 @@ impl TaskQueue {
             | Task::RejectAsLeaders(_)
             | Task::Fence(_)
             | Task::Ban(_)
+            | Task::Jobs(_)
+            | Task::SendLastChanges(_)
             | Task::Notify(_)) => {
                 self.waiting.retain(|older| !replaces(&decisive, older));
                 self.waiting.push_back(decisive);

@@ -81,6 +81,8 @@ impl Worker {
                 Task::DatabasePeers(peers) => {
                     self.links.database_peers.send_if_modified(|all| all.update(peers));
                 }
+                Task::Jobs(orders) => drop(self.links.jobs.send_replace(orders)),
+                Task::SendLastChanges(handovers) => drop(self.links.handovers.send_replace(handovers)),
                 Task::Ban(bans) => drop(self.links.bans.send_replace(bans)),
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {

@@ -84,7 +84,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         seen.problem = disobeyed.or(held).or(failure).or(seen.problem);
         (seen.is_held, seen.answer) = (brake.now.is_held, brake.now.answer);
         job.report(seen, &mut problem);
-        job.pause(if has_more { Duration::ZERO } else { pause });
+        job.pause(if has_more { Duration::ZERO } else { pause }, || false);
     }
 }
 

@@ -1,14 +1,17 @@
 //! What the thread of a directory or of a SQLite database needs: its settings, its peers and its reports.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use stead_proto::codec;
 use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::handover::Handover;
 use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::bounded_text;
 use tokio::runtime::Runtime;
+use tokio::sync::watch;
 
 use super::messages::{Answer, Question};
 use crate::features::Context;
@@ -19,11 +22,15 @@ use crate::transport::bulk::{Call, FRAME_BYTES_MAX};
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_millis(100);
 
+/// The endpoints whose last changes this server should send.
+pub(crate) type Handovers = watch::Receiver<BTreeMap<Name, Handover>>;
+
 pub(super) struct Job {
     pub(super) context: Context,
     pub(super) name: Name,
     pub(super) spec: FilesSpec,
     pub(super) call: Call,
+    pub(super) handovers: Handovers,
 }
 
 impl Job {
@@ -59,10 +66,18 @@ impl Job {
         }));
     }
 
-    pub(super) fn pause(&self, length: Duration) {
+    pub(super) fn handover(&self) -> Option<Handover> {
+        self.handovers.borrow().get(self.spec.writer()?).copied()
+    }
+
+    /// `is_urgent` is asked after each tick.
+    pub(super) fn pause(&self, length: Duration, is_urgent: impl Fn() -> bool) {
         let end = Instant::now() + length;
         while self.is_wanted() && Instant::now() < end {
             std::thread::sleep(TICK);
+            if is_urgent() {
+                return;
+            }
         }
     }
 }

@@ -28,6 +28,8 @@ pub(super) enum Question {
         first: u64,
         count: u8,
     },
+    /// Like `Version`, and the asker waits until the peer has fetched its snapshot. From mesh version 11 on.
+    Hurry,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -60,14 +60,19 @@ enum Shared {
 
 type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
 
-pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Receiver<Asked>) {
+pub(crate) async fn run(
+    mut context: Context,
+    call: Call,
+    mut asked: mpsc::Receiver<Asked>,
+    handovers: job::Handovers,
+) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
     loop {
         let state = context.states.borrow_and_update().clone();
         running.retain(|_, (_, thread)| !thread.is_finished());
         for (name, spec) in &state.site.files {
             if !running.contains_key(name) && state.files_servers(name).contains(&context.me) {
-                match tokio::task::block_in_place(|| start(&context, &call, name, spec)) {
+                match tokio::task::block_in_place(|| start(&context, &call, &handovers, name, spec)) {
                     Ok(started) => drop(running.insert(name.clone(), started)),
                     Err(error) => tracing::warn!(files = %name, %error, "cannot start a thread"),
                 }
@@ -111,6 +116,7 @@ pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
 fn start(
     context: &Context,
     call: &Call,
+    handovers: &job::Handovers,
     name: &Name,
     spec: &FilesSpec,
 ) -> std::io::Result<(Shared, thread::JoinHandle<()>)> {
@@ -121,8 +127,13 @@ fn start(
         }
         FilesKind::Sqlite { .. } => Shared::Sqlite(Arc::default()),
     };
-    let job =
-        job::Job { context: context.clone(), name: name.clone(), spec: spec.clone(), call: call.clone() };
+    let job = job::Job {
+        context: context.clone(),
+        name: name.clone(),
+        spec: spec.clone(),
+        call: call.clone(),
+        handovers: handovers.clone(),
+    };
     let for_peers = shared.clone();
     let run = move || {
         // On Linux, this concerns only the thread. Any process may lower its priority.

@@ -131,7 +131,9 @@ impl Replica {
                 let file = tree.read(path).ok().flatten().filter(|_| is_listed);
                 Answer::Data(file.and_then(|file| read_chunk(file, *offset).ok()).unwrap_or_default())
             }
-            Question::Version | Question::Snapshot | Question::Blocks { .. } => Answer::Unready,
+            Question::Version | Question::Hurry | Question::Snapshot | Question::Blocks { .. } => {
+                Answer::Unready
+            }
         }
     }
 

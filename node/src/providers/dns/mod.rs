@@ -147,6 +147,7 @@ fn ttl_s(record: &Value) -> Option<u32> {
 /// A name with a CNAME cannot have other records.
 fn cname_error(host: &str, other: &str) -> Failure {
     Failure::Refused(format!(
-        "{host} is an alias for {other} (a CNAME record): delete that record, or let stead write the records of {other} only"
+        "{host} is an alias for {other} (a CNAME record): set `host` to {other}, or delete that record. In `aliases`, such a name \
+         needs `dns = false`"
     ))
 }

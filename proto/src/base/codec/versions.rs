@@ -270,6 +270,9 @@ pub const ADDED: &[Added] = &[
     Added { version: 10, to: "Cause", name: "PageFailed" },
     Added { version: 10, to: "Forecast", name: "stores" },
     Added { version: 11, to: "EndpointSpec", name: "aliases" },
+    Added { version: 11, to: "Service", name: "job" },
+    Added { version: 11, to: "Report", name: "idle" },
+    Added { version: 11, to: "Inspection", name: "scheduled" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

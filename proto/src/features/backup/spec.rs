@@ -1,12 +1,14 @@
 //! The site's backups.
 
+use crate::codec::versions::MeshVersion;
 use crate::codec::versions::is_default;
 use crate::features::database::spec::Engine;
+use crate::features::files::handover;
 use crate::features::files::spec::FilesKind;
 use crate::id::Name;
 use crate::limits::{
     BACKUP_EVERY_MS, BACKUP_GRACE_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX,
-    TEXT_BYTES_MAX,
+    SECTIONS_MAX_AT_FIRST, TEXT_BYTES_MAX,
 };
 use crate::site::Site;
 use crate::site::values::is_plain_path;
@@ -63,10 +65,11 @@ pub struct Proof {
     pub least: u64,
 }
 
-pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl FnMut(String, String)) {
     let Site { backups: all, databases, files, .. } = site;
-    if all.len() > BACKUPS_MAX {
-        report_error("backup".into(), format!("{} backups; at most {BACKUPS_MAX}", all.len()));
+    let most = if version < handover::SINCE { SECTIONS_MAX_AT_FIRST } else { BACKUPS_MAX };
+    if all.len() > most {
+        report_error("backup".into(), format!("{} backups; at most {most}", all.len()));
     }
     for (name, spec) in all {
         let mut report_error = |key: &str, text| report_error(format!("backup.{name}.{key}"), text);

@@ -8,6 +8,7 @@
 
 pub mod brake;
 mod entry;
+pub mod handover;
 pub mod history;
 pub(crate) mod observed;
 mod path;

@@ -31,6 +31,10 @@ impl OwnFiles {
             .any(|(name, seen)| seen.is_held && context.state.files_servers(name).contains(&context.me))
     }
 
+    pub(crate) fn is_held(&self, name: &Name) -> bool {
+        self.0.get(name).is_some_and(|seen| seen.is_held)
+    }
+
     pub(crate) fn lacks_database(&self, site: &Site) -> bool {
         lacks_database(site, &self.0)
     }

@@ -1,8 +1,9 @@
 //! The site's directories of files, such as uploads, and its SQLite databases.
 
+use crate::codec::versions::MeshVersion;
 use crate::features::forwarding::Serve;
 use crate::id::Name;
-use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX};
+use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX, SECTIONS_MAX_AT_FIRST};
 use crate::site::Site;
 use crate::site::values::is_plain_path;
 use alloc::collections::BTreeSet;
@@ -29,10 +30,30 @@ pub enum FilesKind {
     Sqlite { endpoint: Name },
 }
 
-pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+impl Site {
+    /// The SQLite databases that the holder of `endpoint` writes.
+    pub fn sqlite_of(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
+        let is_of = move |spec: &FilesSpec| spec.writer() == Some(endpoint);
+        self.files.iter().filter(move |(_, spec)| is_of(spec)).map(|(name, _)| name)
+    }
+}
+
+impl FilesSpec {
+    /// The endpoint whose holder writes it; `None` for a directory.
+    #[must_use]
+    pub const fn writer(&self) -> Option<&Name> {
+        match &self.kind {
+            FilesKind::Sqlite { endpoint } => Some(endpoint),
+            FilesKind::Directory => None,
+        }
+    }
+}
+
+pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl FnMut(String, String)) {
     let Site { files: all, databases, endpoints, .. } = site;
-    if all.len() > DIRECTORIES_MAX {
-        report_error("files".into(), format!("{} directories; at most {DIRECTORIES_MAX}", all.len()));
+    let most = if version < super::handover::SINCE { SECTIONS_MAX_AT_FIRST } else { DIRECTORIES_MAX };
+    if all.len() > most {
+        report_error("files".into(), format!("{} directories; at most {most}", all.len()));
     }
     for (name, spec) in all {
         if databases.contains_key(name) {

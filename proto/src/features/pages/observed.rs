@@ -8,7 +8,6 @@ use super::fetch::{Fetch, Fetched, Route};
 use super::record::Record;
 use super::spec::{PagesSpec, Protocol};
 use super::{PagesSeen, SINCE};
-use crate::features::files::spec::FilesKind;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
@@ -36,6 +35,8 @@ struct EndpointPages {
     entrances: Entrances,
     reference: Option<NodeId>,
     is_holder: bool,
+    /// Whether the application runs only on the holder, and that is another server.
+    is_stopped: bool,
     /// On the holder: the servers that should take over.
     better: Vec<NodeId>,
     handed_over: Option<Instant>,
@@ -72,6 +73,12 @@ impl OwnPages {
             let peers = reports.filter_map(|report| Some((report, report.pages.get(name)?))).collect();
             let view = View { context, name, endpoint, own, peers };
             pages.take_role(now, own.holds(name));
+            pages.is_stopped = !pages.is_holder && state.site.is_cold(endpoint);
+            if pages.is_stopped {
+                pages.records.iter_mut().for_each(Record::forget);
+                (pages.entrances, pages.reference) = Default::default();
+                continue;
+            }
             pages.compare(&view, now);
             if !serves(own, endpoint) {
                 pages.records.iter_mut().for_each(Record::suspend);
@@ -120,7 +127,8 @@ impl OwnPages {
             blocked: pages.entrances.failing(false),
             unforwarded: pages.entrances.failing(true),
         };
-        self.endpoints.iter().map(|(name, pages)| (name.clone(), seen(pages))).collect()
+        let running = self.endpoints.iter().filter(|(_, pages)| !pages.is_stopped);
+        running.map(|(name, pages)| (name.clone(), seen(pages))).collect()
     }
 
     /// Whether this server, as the holder, should hand the endpoint to `node`.
@@ -161,9 +169,7 @@ impl View<'_> {
     /// A request may write a session into the standby's copy of a SQLite database, unless the operator has chosen the pages.
     fn may_standby_get_pages(&self) -> bool {
         let site = &self.context.state.site;
-        let is_sqlite =
-            |kind: &FilesKind| matches!(kind, FilesKind::Sqlite { endpoint } if endpoint == self.name);
-        site.pages.contains_key(self.name) || !site.files.values().any(|files| is_sqlite(&files.kind))
+        site.pages.contains_key(self.name) || site.sqlite_of(self.name).next().is_none()
     }
 }
 

@@ -43,7 +43,8 @@ pub(crate) fn standby_ending(
     node: NodeId,
     endpoint: &Name,
 ) -> Option<IncidentText> {
-    if state.site.pages_of(endpoint).is_empty() || !state.is_server(node) {
+    let is_cold = state.site.endpoints.get(endpoint).is_some_and(|spec| state.site.is_cold(spec));
+    if state.site.pages_of(endpoint).is_empty() || !state.is_server(node) || is_cold {
         return Some(IncidentText::PagesUnchecked);
     }
     ending(state, inventory.live_report(node)?, endpoint)

@@ -116,6 +116,10 @@ impl Record {
         (self.begun, self.fetches, self.failure) = (None, 0, Lasting::default());
     }
 
+    pub(super) fn forget(&mut self) {
+        *self = Self::new(self.page.clone());
+    }
+
     /// Records a result. Returns whether the page works and has changed.
     pub(super) fn take(
         &mut self,

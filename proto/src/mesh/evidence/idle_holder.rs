@@ -7,7 +7,7 @@
 //! | an honest node | its lease |
 //! |---|---|
 //! | has a service down, and another node is ready | is handed over, which ends the promise |
-//! | restarts or rechecks a service | is kept as long as the site allows, which is added to [`IDLE_MAX`] |
+//! | starts, restarts or rechecks a service, or sends its last changes | is kept as long as the site allows, which is added to [`IDLE_MAX`] |
 //! | sees no other ready node | is kept, and this is not evidence |
 //! | serves alone, in two-voter mode or under `on_quorum_loss` | has no promises from peers |
 //!
@@ -17,6 +17,8 @@
 //! **Invariant.** Detection needs this node's own promise, and every report from the holder during that time.
 //! Neither a short pause in its reports nor a switch to the next epoch resets the timer.
 
+use crate::features::files::handover::HANDOVER_MAX;
+use crate::features::jobs::observed::START_WITHIN;
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
 use crate::isolation::DEMOTED;
@@ -97,7 +99,7 @@ impl Mesh {
             let promise = self.leases.all().get(name).and_then(|lease| lease.promise());
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
             let keeps = || !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
-            let kept = promise.filter(|_| keeps()).map(|_| self.grace_period(spec));
+            let kept = promise.filter(|_| keeps()).map(|_| self.grace_period(name, spec));
             self.findings.idle_holders.note(now, name, by, kept);
         }
     }
@@ -116,15 +118,17 @@ impl Mesh {
             .is_some_and(|row| serves(&row.report, spec) && row.report.holds(endpoint))
     }
 
-    /// The grace period: the longest that health checks and restarts can take, plus [`IDLE_MAX`].
-    fn grace_period(&self, spec: &EndpointSpec) -> Span {
+    /// The grace period: the longest that health checks, starts and the sending of data can take, plus [`IDLE_MAX`].
+    fn grace_period(&self, endpoint: &Name, spec: &EndpointSpec) -> Span {
         let undecided = |service: &Service| {
             let probes = u64::from(service.rise) + u64::from(service.fall);
             let probing = probes * (u64::from(service.every_ms) + u64::from(service.timeout_ms));
-            probing + service.restart.as_ref().map_or(0, |restart| restart.patience_ms.into())
+            let starting = if service.job.is_some() { START_WITHIN.as_ms() } else { 0 };
+            probing + starting + service.restart.as_ref().map_or(0, |restart| restart.patience_ms.into())
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));
         let longest = services.map(undecided).max().unwrap_or_default();
-        Span::from_ms(longest.saturating_add(IDLE_MAX.as_ms()))
+        let sending = self.state.site.sqlite_of(endpoint).next().map_or(0, |_| HANDOVER_MAX.as_ms());
+        Span::from_ms(longest.saturating_add(sending + IDLE_MAX.as_ms()))
     }
 }

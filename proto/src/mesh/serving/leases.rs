@@ -25,6 +25,8 @@ pub(crate) struct Leases {
     all: BTreeMap<Name, Lease>,
     records: Records,
     serving: BTreeMap<Name, Serving>,
+    /// When the gate of each of them last opened.
+    opened: BTreeMap<Name, Instant>,
     /// Since when the present voters vote.
     config_since: Instant,
     uplink: Uplink,
@@ -38,6 +40,7 @@ impl Leases {
             all: BTreeMap::new(),
             records,
             serving: BTreeMap::new(),
+            opened: BTreeMap::new(),
             config_since: now,
             uplink,
             driver_errors: BTreeMap::new(),
@@ -47,6 +50,11 @@ impl Leases {
 
     pub(crate) const fn all(&self) -> &BTreeMap<Name, Lease> {
         &self.all
+    }
+
+    /// Since when this node has held the lease without a break, if it holds it now.
+    pub(crate) fn held_since(&self, now: Instant, name: &Name) -> Option<Instant> {
+        self.serving.get(name).filter(|serving| serving.until > now).and(self.opened.get(name).copied())
     }
 
     pub(super) const fn records(&self) -> &Records {
@@ -130,7 +138,7 @@ impl Mesh {
             let Some(spec) = self.state.site.endpoints.get(&name).cloned() else { continue };
             if until > now && spec.address == address {
                 self.forwarding.keep_listing(now);
-                self.serve(&name, epoch, until, out);
+                self.serve(now, &name, epoch, until, out);
             } else {
                 // The lease has expired or the address has changed. The gate is closed in the next step.
                 let spec = EndpointSpec { address, ..spec };
@@ -168,9 +176,23 @@ impl Mesh {
         if !self.joining.is_running() {
             return;
         }
+        if let lease::Message::Ask { epoch, .. } = message
+            && self.is_asked_to_step_down(now, endpoint, from, epoch)
+            && self.prepare_handover(now, endpoint, from, out)
+        {
+            // It asks until it gets the release.
+            return;
+        }
         self.with_lease(now, endpoint, out, |lease, view, outputs| {
             lease.receive(now, view, from, message, outputs);
         });
+    }
+
+    fn is_asked_to_step_down(&self, now: Instant, name: &Name, asker: NodeId, epoch: Epoch) -> bool {
+        let is_replaced = |lease: &Lease| {
+            self.view(now, &self.state, name).is_some_and(|view| lease.is_replaced_by(&view, asker, epoch))
+        };
+        self.leases.serving.contains_key(name) && self.leases.all.get(name).is_some_and(is_replaced)
     }
 
     /// The earliest time at which any lease needs the third vote.
@@ -221,32 +243,47 @@ impl Mesh {
             self.reporter.expedite();
         }
         for output in outputs {
-            self.carry_lease(name, output, out);
+            self.carry_lease(now, name, output, out);
         }
     }
 
-    fn carry_lease(&mut self, name: &Name, output: Output, out: &mut Vec<Effect>) {
+    fn carry_lease(&mut self, now: Instant, name: &Name, output: Output, out: &mut Vec<Effect>) {
         match output {
             Output::Remember(record) => {
                 self.leases.records.set(name, record);
                 out.push(Effect::StoreRecords(self.leases.records.clone()));
             }
             Output::Send { to, message } => send(out, to, &Message::Lease(name.clone(), message)),
-            Output::Open { epoch, until } => self.serve(name, epoch, until, out),
+            Output::Open { epoch, until } => self.serve(now, name, epoch, until, out),
             Output::Extend { epoch, until } => {
                 let Some(serving) = self.leases.serving.get_mut(name) else { return };
                 (serving.epoch, serving.until) = (epoch, until);
-                out.push(Effect::Extend { endpoint: name.clone(), until });
+                if !self.handovers.has(name) {
+                    out.push(Effect::Extend { endpoint: name.clone(), until });
+                }
             }
             Output::Close { .. } => self.stop_serving(name, out),
         }
     }
 
-    fn serve(&mut self, name: &Name, epoch: Epoch, until: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn serve(
+        &mut self,
+        now: Instant,
+        name: &Name,
+        epoch: Epoch,
+        until: Instant,
+        out: &mut Vec<Effect>,
+    ) {
         let Some(spec) = self.state.site.endpoints.get(name).cloned() else { return };
         let serving = Serving { epoch, until, spec, holding_page: false };
         self.leases.routing.remove(name);
-        self.leases.serving.insert(name.clone(), serving.clone());
+        self.handovers.end(name);
+        self.leases.opened.insert(name.clone(), now);
+        let before = self.leases.serving.insert(name.clone(), serving.clone());
+        if let Some(before) = before.filter(|before| before.holding_page) {
+            let spec = Box::new(before.spec);
+            out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: false }));
+        }
         out.push(Effect::Serve { endpoint: name.clone(), serving: Box::new(serving) });
         self.reporter.expedite();
         self.settle_holding_page(name, out);
@@ -254,13 +291,16 @@ impl Mesh {
 
     pub(super) fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let Some(serving) = self.leases.serving.remove(name) else { return };
+        self.leases.opened.remove(name);
         self.leases.routing.remove(name);
         self.reporter.expedite();
         if serving.holding_page {
             let spec = Box::new(serving.spec.clone());
             out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: false }));
         }
-        out.push(Effect::StopServing { endpoint: name.clone(), serving: Box::new(serving) });
+        if !self.handovers.end(name) {
+            out.push(Effect::StopServing { endpoint: name.clone(), serving: Box::new(serving) });
+        }
     }
 
     /// Whether all services of an endpoint are healthy on this node.
@@ -344,9 +384,12 @@ impl Mesh {
 
     /// Hands over endpoints that another node could serve better, and updates the holding page.
     pub(crate) fn improve_placement(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.advance_handovers(now, out);
         let names: Vec<Name> = self.leases.serving.keys().cloned().collect();
         for name in names {
-            if let Some(to) = self.better_holder(now, &name) {
+            if let Some(to) = self.better_holder(now, &name)
+                && !self.prepare_handover(now, &name, to, out)
+            {
                 self.with_lease(now, &name, out, |lease, view, outputs| {
                     lease.hand_over(now, view, to, outputs)
                 });
@@ -405,8 +448,17 @@ impl Mesh {
         spec.services.iter().any(|name| matches!(self.health.service(name), Some(ServiceSeen::Down(_))))
     }
 
+    /// Whether a service of the endpoint that runs only on the holder has yet to start.
+    fn is_starting(&self, spec: &EndpointSpec) -> bool {
+        spec.services.iter().any(|name| {
+            self.state.site.services.get(name).is_some_and(|service| service.job.is_some())
+                && matches!(self.health.service(name), Some(ServiceSeen::Ailing(_)))
+        })
+    }
+
     fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
-        let on = self.leases.serving.get(name).is_some_and(|serving| self.has_failed(&serving.spec));
+        let is_out = |spec| self.has_failed(spec) || (self.is_starting(spec) && !self.handovers.has(name));
+        let on = self.leases.serving.get(name).is_some_and(|serving| is_out(&serving.spec));
         let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.holding_page != on)
         else {
             return;

@@ -2,6 +2,7 @@
 
 pub(super) mod address_conflicts;
 pub(super) mod forwarding;
+pub(super) mod handover;
 pub(super) mod leases;
 pub(super) mod records;
 pub(super) mod rollback_check;

@@ -30,6 +30,8 @@ pub(crate) enum Shutdown {
     Prolonging {
         until: Instant,
     },
+    /// Sending the last changes to the successors.
+    HandingOver,
     Complete,
 }
 
@@ -37,7 +39,7 @@ impl Shutdown {
     pub(crate) const fn deadline(self) -> Instant {
         match self {
             Self::Prolonging { until } => until,
-            Self::NotBegun | Self::Isolated | Self::Complete => Instant::NEVER,
+            Self::NotBegun | Self::Isolated | Self::HandingOver | Self::Complete => Instant::NEVER,
         }
     }
 }
@@ -62,6 +64,7 @@ impl Mesh {
             self.joining.is_running()
                 && survives_restart(self.state.version, self.health.gate(), spec)
                 && self.readiness(name) == Readiness::Ready
+                && !self.handovers.has(name)
         };
         let kept = self.serving().iter().filter(|(name, serving)| keeps(name, &serving.spec));
         for name in kept.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
@@ -69,17 +72,34 @@ impl Mesh {
         }
     }
 
-    /// Stops as soon as no lease waits for the voters.
-    pub(crate) fn finish_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let Shutdown::Prolonging { until } = self.shutdown else { return };
-        let waits = self.joining.is_running() && self.leases.all().values().any(Lease::awaits_prolongation);
-        if !waits || now >= until {
+    /// A second call stops at once.
+    pub(crate) fn begin_stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if self.shutdown == Shutdown::NotBegun && self.joining.is_running() {
+            self.shutdown = Shutdown::HandingOver;
+            self.improve_placement(now, out);
+            if !self.handovers.is_empty() {
+                return;
+            }
+        }
+        self.stop(now, out);
+    }
+
+    /// Stops as soon as no lease waits for the voters or for a successor.
+    pub(crate) fn finish_shutdown(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let waits = match self.shutdown {
+            Shutdown::Prolonging { until } => {
+                now < until && self.leases.all().values().any(Lease::awaits_prolongation)
+            }
+            Shutdown::HandingOver => !self.handovers.is_empty(),
+            Shutdown::NotBegun | Shutdown::Isolated | Shutdown::Complete => return,
+        };
+        if !waits || !self.joining.is_running() {
             self.stop(now, out);
         }
     }
 
     /// Hands each endpoint without a prolonged lease over to a successor, or else releases it.
-    pub(crate) fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.shutdown = Shutdown::Complete;
         self.leave_endpoints(now, out);
     }
@@ -88,7 +108,7 @@ impl Mesh {
     pub(crate) fn stop_for_isolation(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let before = core::mem::replace(&mut self.shutdown, Shutdown::Isolated);
         self.leave_endpoints(now, out);
-        if matches!(before, Shutdown::Prolonging { .. } | Shutdown::Complete) {
+        if matches!(before, Shutdown::Prolonging { .. } | Shutdown::HandingOver | Shutdown::Complete) {
             self.shutdown = Shutdown::Complete;
         }
     }
@@ -111,7 +131,7 @@ impl Mesh {
     pub(crate) fn leaves(&self, endpoint: &Name) -> bool {
         match self.shutdown {
             Shutdown::NotBegun | Shutdown::Prolonging { .. } => false,
-            Shutdown::Isolated => true,
+            Shutdown::Isolated | Shutdown::HandingOver => true,
             Shutdown::Complete => !self.leases.all().get(endpoint).is_some_and(Lease::is_prolonged),
         }
     }

@@ -185,6 +185,9 @@ impl DryRuns {
         for dry_run in &mut self.0 {
             let result = match results.as_ref().map(|results| results.get(&dry_run.service.name)) {
                 Ok(Some(None)) => CheckResult::Passes,
+                Ok(Some(Some(_))) if dry_run.service.job.is_some() && !dry_run.works_on.contains(server) => {
+                    CheckResult::NotChecked("it runs only on the holder".into())
+                }
                 Ok(Some(Some(why))) => CheckResult::Fails(terminal_safe(why)),
                 Ok(None) => CheckResult::NotChecked("the server gave no result".into()),
                 Err(why) => CheckResult::NotChecked(terminal_safe(why)),
@@ -206,11 +209,14 @@ impl DryRun {
             before.is_some_and(|old| (&old.check, old.timeout_ms) == (&service.check, service.timeout_ms));
         let gains_restart = service.restart.is_some() && before.is_none_or(|old| old.restart.is_none());
         let counts_for_more = gains_restart || !endpoints.is_subset(&needed_by(&present.site));
-        if is_same && !counts_for_more {
+        let is_background_job = service.job.is_some() && endpoints.is_empty();
+        if (is_same && !counts_for_more) || is_background_job {
             return None;
         }
-        let mut works_on = present.healthy.get(name).cloned().unwrap_or_default();
-        let is_down_already = before.is_some() && works_on.is_empty() && !counts_for_more;
+        let mut works_on =
+            present.healthy.get(name).filter(|_| service.job.is_none()).cloned().unwrap_or_default();
+        let is_down_already =
+            before.is_some() && present.healthy.get(name).is_none_or(BTreeSet::is_empty) && !counts_for_more;
         works_on
             .extend(endpoints.iter().filter_map(|endpoint| present.serving.get(endpoint)).flatten().cloned());
         let can_harm = !is_down_already && (service.restart.is_some() || !endpoints.is_empty());

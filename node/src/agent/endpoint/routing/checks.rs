@@ -48,7 +48,9 @@ impl Pace {
     pub(super) fn of(spec: &EndpointSpec, alias: Option<&str>) -> Self {
         let domain = spec.domains().find(|(_, host)| alias.is_none_or(|alias| alias == *host));
         match &spec.driver {
-            Driver::FloatingIp(floating) if floating.service == "hetzner-robot" && alias.is_none() => Self::ROBOT,
+            Driver::FloatingIp(floating) if floating.service == "hetzner-robot" && alias.is_none() => {
+                Self::ROBOT
+            }
             _ if domain.is_some_and(|(dns, _)| dns::is_rationed(dns)) => Self::LEXICON,
             Driver::Vip | Driver::Exec(_) | Driver::Dns(_) | Driver::FloatingIp(_) => Self::USUAL,
         }

@@ -47,7 +47,16 @@ struct DnsUpdate {
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, lists_peers: false, fixed: None, service: None, name_servers: None, update: None, settled: None }
+        Self {
+            dns,
+            host,
+            lists_peers: false,
+            fixed: None,
+            service: None,
+            name_servers: None,
+            update: None,
+            settled: None,
+        }
     }
 
     pub(crate) fn listing_peers(self) -> Self {

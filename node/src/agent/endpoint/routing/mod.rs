@@ -26,7 +26,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use stead_proto::id::Name;
-use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::{Driver, EndpointSpec};
@@ -98,10 +97,12 @@ impl Routing {
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
         let state = self.context.states.borrow().clone();
         let is_server = state.is_server(self.context.me);
-        let needs_one = |spec: &EndpointSpec| is_server && !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
+        let needs_one =
+            |spec: &EndpointSpec| is_server && !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
         self.endpoints.retain(|name, _| state.site.endpoints.get(name).is_some_and(needs_one));
         for (name, spec) in state.site.endpoints.iter().filter(|(_, spec)| needs_one(spec)) {
-            let hosts = Vec::from_iter([None].into_iter().chain(names::aliases(spec).map(|host| Some(host.into()))));
+            let hosts =
+                Vec::from_iter([None].into_iter().chain(names::aliases(spec).map(|host| Some(host.into()))));
             let threads = self.endpoints.entry(name.clone()).or_default();
             threads.senders.retain(|host, _| hosts.contains(host));
             for host in hosts {
@@ -114,8 +115,10 @@ impl Routing {
     pub(crate) fn tell(&mut self, endpoint: &Name, epoch: Option<Epoch>, lease: Arc<AtomicU64>) {
         let threads = self.endpoints.entry(endpoint.clone()).or_default();
         threads.epoch = epoch;
-        // A thread runs as long as its sender exists.
-        threads.senders.values().for_each(|thread| drop(thread.send(epoch)));
+        for thread in threads.senders.values() {
+            // A thread runs as long as its sender exists.
+            let _ = thread.send(epoch);
+        }
         if epoch.is_some() {
             threads.begin(&self.context, endpoint, None, || lease);
         }
@@ -124,7 +127,13 @@ impl Routing {
 
 impl Threads {
     /// Starts the thread of `host`, unless it has one.
-    fn begin(&mut self, context: &RoutingInputs, endpoint: &Name, host: Host, lease: impl FnOnce() -> Arc<AtomicU64>) {
+    fn begin(
+        &mut self,
+        context: &RoutingInputs,
+        endpoint: &Name,
+        host: Host,
+        lease: impl FnOnce() -> Arc<AtomicU64>,
+    ) {
         if self.senders.contains_key(&host) {
             return;
         }
@@ -225,7 +234,8 @@ impl Thread {
         self.held = epoch.map(|epoch| HeldLease { epoch, since: clock::now(), lease: self.lease.clone() });
         self.checks.failed = 0;
         if epoch.is_none() {
-            self.checks = Checks::default();
+            // The core forgets the route, and may serve again under the same epoch.
+            (self.checks, self.told) = (Checks::default(), None);
         }
     }
 
@@ -252,7 +262,8 @@ impl Thread {
             }
         };
         let held_for = self.held.as_ref().map(HeldLease::held_for);
-        let (progress, pause) = self.checks.take(clock::now(), outcome, held_for, Pace::of(spec, self.host.as_deref()));
+        let (progress, pause) =
+            self.checks.take(clock::now(), outcome, held_for, Pace::of(spec, self.host.as_deref()));
         progress.into_iter().for_each(|progress| self.tell(progress, spec));
         Some(pause)
     }
@@ -260,8 +271,7 @@ impl Thread {
     /// Reports the progress if it has changed.
     fn tell(&mut self, progress: Progress, spec: &EndpointSpec) {
         let epoch = self.held.as_ref().map(|held| held.epoch);
-        let is_fallback =
-            epoch.is_some() && self.router.as_ref().is_some_and(|router| router.is_fallback());
+        let is_fallback = epoch.is_some() && self.router.as_ref().is_some_and(|router| router.is_fallback());
         let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress, is_fallback };
         let is_told = |told: &RoutingSeen| match (&told.progress, &seen.progress) {
             // Keep the timings of the first report.

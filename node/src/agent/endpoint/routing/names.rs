@@ -26,12 +26,19 @@ impl Names {
     }
 
     /// Records the state of one name, and tells the core that of all. The lock keeps the events in order.
-    pub(super) fn tell(&self, host: &Host, seen: &RoutingSeen, spec: &EndpointSpec, events: &mpsc::Sender<Event>) {
+    pub(super) fn tell(
+        &self,
+        host: &Host,
+        seen: &RoutingSeen,
+        spec: &EndpointSpec,
+        events: &mpsc::Sender<Event>,
+    ) {
         let mut all = self.lock();
         all.insert(host.clone(), seen.clone());
         all.retain(|host, _| host.as_deref().is_none_or(|host| aliases(spec).any(|alias| alias == host)));
         let Some(main) = all.get(&None).filter(|main| main.epoch == seen.epoch).cloned() else { return };
-        let whole = aliases(spec).fold(main, |whole, alias| whole.with_alias(alias, all.get(&Some(alias.into()))));
+        let whole =
+            aliases(spec).fold(main, |whole, alias| whole.with_alias(alias, all.get(&Some(alias.into()))));
         // The core waits for none of these threads, so this may block. An error means that it has ended.
         let _ = events.blocking_send(Event::Routing(whole));
     }

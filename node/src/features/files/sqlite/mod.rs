@@ -15,8 +15,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::features::files::handover::{Round, Sending};
 use stead_proto::features::files::sqlite::{Brake as Braking, Facts, Live, Origin, Silence, Step, Version};
 use stead_proto::id::NodeId;
+use stead_proto::mesh::Observation;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
@@ -56,6 +58,8 @@ struct Offered {
     own: Option<(Version, Arc<Snapshot>)>,
     /// The snapshot that each peer is fetching, which a newer one must not interrupt.
     fetching: BTreeMap<NodeId, Arc<Snapshot>>,
+    /// Whether a holder waits for the next round.
+    is_hurried: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -75,6 +79,7 @@ struct Copying<'a> {
     /// When every peer last answered, and none had a later snapshot.
     current_at: Option<Instant>,
     brake: Brake,
+    sending: Option<Sending>,
 }
 
 impl Offer {
@@ -82,8 +87,9 @@ impl Offer {
         let mut offered = self.lock();
         let Some(looked_at) = offered.looked_at else { return Answer::Unready };
         match (question, offered.own.clone()) {
-            (Question::Version, own) => {
+            (Question::Version | Question::Hurry, own) => {
                 offered.fetching.remove(&peer);
+                offered.is_hurried |= matches!(question, Question::Hurry);
                 let age_ms = looked_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX);
                 Answer::Version { version: own.map(|(version, _)| version), age_ms }
             }
@@ -118,10 +124,15 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
         origin: Origin::Visitors,
         current_at: None,
         brake: Brake::load(home),
+        sending: None,
     };
     let (mut copy, mut problem, (name, path)) = (None::<LocalCopy>, None, (&job.name, &job.spec.path));
     while job.is_wanted() {
         let begun = Instant::now();
+        copying.sending = job.handover().map(|handover| {
+            let begun = copying.sending.take().filter(|sending| sending.handover == handover);
+            begun.unwrap_or_else(|| Sending::new(handover, clock::now()))
+        });
         // A deployment may have replaced the directory.
         let opened = Database::open(path).map(|database| match copy.take() {
             Some(copy) if copy.database.tree.is_same(&database.tree) => copy,
@@ -134,13 +145,17 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             copy = Some(opened);
             Ok(seen)
         });
+        if round.is_err() {
+            copying.end_sending();
+        }
         let seen = round.unwrap_or_else(|why| FilesSeen {
             problem: Some(format!("cannot copy {name}: {why}")),
             is_held: copying.brake.now.is_held,
             ..FilesSeen::default()
         });
         job.report(seen, &mut problem);
-        job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK));
+        let is_urgent = || job.handover().is_some() || offer.lock().is_hurried;
+        job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK), is_urgent);
     }
 }
 
@@ -148,16 +163,21 @@ impl Copying<'_> {
     fn round(&mut self, copy: &mut LocalCopy) -> io::Result<FilesSeen> {
         let Job { context, name, spec, .. } = self.job;
         let (me, state) = (&context.me, context.state());
-        let looked_at = Instant::now();
+        let (looked_at, is_hurried) = (Instant::now(), std::mem::take(&mut self.offer.lock().is_hurried));
+        let looked_on_clock = clock::now();
         copy.look(self.runtime)?;
-        let holder = state.files_holder(name);
+        let has_changed = copy.live == Live::Changed;
+        // In an ordered move, the log names the successor already.
+        let holder = state
+            .files_holder(name)
+            .map(|(holder, index)| (self.sending.as_ref().map_or(holder, |_| *me), index));
         let is_holder = holder.is_some_and(|(holder, _)| holder == *me);
         if is_holder {
             self.origin = Origin::Visitors;
         }
         let request = self.brake.request(self.job);
         let brake = self.judge(copy, request, is_holder)?;
-        let answers = self.ask_peers();
+        let answers = self.ask_peers(is_hurried || self.sending.is_some());
         let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
         let silent = Vec::from_iter(
             self.peers.iter().filter(|(node, _)| !answers.contains_key(node)).map(|(_, peer)| peer),
@@ -220,12 +240,33 @@ impl Copying<'_> {
         let mut offered = self.offer.lock();
         (offered.looked_at, offered.own) = (Some(looked_at), copy.own.clone());
         drop(offered);
+        self.send(copy, looked_on_clock, has_changed);
         for (node, (version, age)) in answers {
             if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
                 self.peers.entry(node).or_default().behind = Some(age);
             }
         }
         Ok(self.seen(copy, &step))
+    }
+
+    /// In a handover: has the successor fetch the snapshot, and tells the core once it has the last one.
+    fn send(&mut self, copy: &LocalCopy, looked_at: stead_proto::time::Instant, has_changed: bool) {
+        let Some(sending) = &mut self.sending else { return };
+        let answer = self.job.ask(self.runtime, sending.handover.to, Question::Hurry);
+        let its =
+            if let Some(Answer::Version { version, .. }) = &answer { Some(version.as_ref()) } else { None };
+        let round = Round { looked_at, has_changed, own: copy.version(), of_successor: its };
+        if sending.take(round) || self.brake.now.is_held {
+            self.end_sending();
+        }
+    }
+
+    fn end_sending(&self) {
+        if let Some(sending) = &self.sending {
+            let sent = Observation::Sent { name: self.job.name.clone(), begun: sending.handover.begun };
+            // An error means that the core has ended.
+            let _ = self.job.context.events.blocking_send(sent.into());
+        }
     }
 
     /// Carries out a request, and decides whether the changes are held.
@@ -266,16 +307,18 @@ impl Copying<'_> {
         Ok(if is_suspect { Braking::Holds } else { Braking::Off })
     }
 
-    /// The version of each peer that answers, and the age of its last look.
-    fn ask_peers(&mut self) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
+    /// The version of each peer that answers, and the age of its last look. A handover does not wait for a lost server.
+    fn ask_peers(&mut self, is_urgent: bool) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
         let (servers, mut answers) =
             (self.job.context.states.borrow().files_servers(&self.job.name), BTreeMap::new());
         self.peers.retain(|node, _| servers.contains(node));
         self.offer.lock().fetching.retain(|node, _| servers.contains(node));
         for node in servers.into_iter().filter(|node| *node != self.job.context.me) {
             let peer = self.peers.entry(node).or_default();
-            if let Some(Answer::Version { version, age_ms }) =
-                self.job.ask(self.runtime, node, Question::Version)
+            let is_lost = peer.heard_at.unwrap_or(self.since).elapsed() >= PATIENCE + 4 * self.job.half();
+            if !(is_urgent && is_lost)
+                && let Some(Answer::Version { version, age_ms }) =
+                    self.job.ask(self.runtime, node, Question::Version)
             {
                 peer.heard_at = Some(Instant::now());
                 answers.insert(node, (version, Duration::from_millis(age_ms.into())));

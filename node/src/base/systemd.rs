@@ -77,6 +77,12 @@ impl Systemd {
         self.send("READY=1\nSTATUS=Joined the mesh.");
     }
 
+    /// Reports that a process other than the agent has started.
+    pub(crate) fn ready(&mut self) {
+        self.phase = Phase::Joined;
+        self.send("READY=1");
+    }
+
     fn send(&self, what: &str) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = socket.send(what.as_bytes()) {

@@ -1,0 +1,98 @@
+//! The guard: a transient unit that keeps the jobs of one endpoint running while the permit is valid.
+//!
+//! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that is frozen.
+
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use stead_proto::features::jobs::permits::{SUCCESSOR_WAITS, WATCHDOG};
+use tokio::time::sleep;
+
+use super::place::{Place, remove};
+use super::programs::{self, Programs};
+use crate::base::clock;
+use crate::base::systemd::Systemd;
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often jobs that have stopped are started again.
+const START_EVERY: Duration = Duration::from_secs(5);
+
+/// The main process of the unit. `directory` is that of the endpoint.
+///
+/// # Errors
+/// If it cannot write there.
+pub async fn run(directory: &Path) -> io::Result<()> {
+    let (place, mut systemd) = (Place(directory.into()), Systemd::of_this_process(clock::now()));
+    systemd.ready();
+    if !place.has_valid_permit() {
+        return Ok(());
+    }
+    std::fs::write(place.marker(), "")?;
+    let watch = async {
+        while place.has_valid_permit() && !place.programs().is_empty() {
+            systemd.turned(clock::now());
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    let keep_running = async {
+        let (mut started, mut due) = (Programs::default(), Instant::now());
+        loop {
+            let programs = place.programs();
+            if programs != started || Instant::now() >= due {
+                programs.start().await;
+                (started, due) = (programs, Instant::now() + START_EVERY);
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = watch => Ok(()),
+        () = keep_running => Ok(()),
+    }
+}
+
+/// Stops the jobs after the guard has ended.
+///
+/// # Errors
+/// If they could be started again.
+pub async fn stop(directory: &Path) -> io::Result<()> {
+    let place = Place(directory.into());
+    let removed = remove(&place.marker());
+    place.programs().stop().await;
+    removed
+}
+
+pub(super) async fn is_running(place: &Place) -> io::Result<bool> {
+    programs::are_running(&[unit(place)]).await
+}
+
+pub(super) async fn start(place: &Place) -> io::Result<()> {
+    let (own, directory) = (std::env::current_exe()?.display().to_string(), place.0.display().to_string());
+    // An upgrade may have replaced the file.
+    let own = own.trim_end_matches(" (deleted)");
+    let options = [
+        format!("--unit={}", unit(place)),
+        format!("--property=WatchdogSec={}ms", WATCHDOG.as_ms()),
+        format!("--property=TimeoutStopSec={}ms", SUCCESSOR_WAITS.as_ms()),
+        format!("--property=ExecStopPost={own} guard-jobs --stop {directory}"),
+    ];
+    let fixed = [
+        "--description=Run the jobs of the holder",
+        "--property=Type=notify",
+        "--property=WatchdogSignal=SIGKILL",
+        "--property=OOMScoreAdjust=-900",
+        "--property=Nice=-10",
+        "--collect",
+        "--quiet",
+        own,
+        "guard-jobs",
+        &directory,
+    ];
+    programs::run("systemd-run", options.iter().map(String::as_str).chain(fixed)).await.map(drop)
+}
+
+fn unit(place: &Place) -> String {
+    format!("stead-jobs-{}.service", place.0.file_name().unwrap_or_default().display())
+}

@@ -1,0 +1,171 @@
+//! Carries out the core's orders for the jobs of each endpoint: it writes the permit, starts the guard, and tells whether all is quiet.
+//!
+//! **Invariant.** Only the guard and `stead if-holder` start jobs, and both watch the permit themselves. A frozen agent can neither
+//! keep a job running nor start one late.
+
+mod drop_ins;
+pub mod guard;
+pub mod if_holder;
+mod place;
+mod programs;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use stead_proto::features::jobs::JobsSeen;
+use stead_proto::features::jobs::permits::{Order, Permit};
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::id::Name;
+use stead_proto::mesh::Observation;
+use stead_proto::roster::bounded_text;
+use stead_proto::site::Site;
+use stead_proto::time::Instant;
+use tokio::sync::watch;
+
+use super::Context;
+use place::Place;
+use programs::Programs;
+
+/// How often jobs are looked at, and how often while they stop.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const LOOK_SOON: Duration = Duration::from_millis(100);
+/// The longer they take to stop, the rarer the looks.
+const LOOKS_PER_WAIT: u32 = 20;
+
+/// An order whose permit is on the disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Placed {
+    serial: u64,
+    /// Without its instant, so that a renewal is no change.
+    permit: Permit,
+    inherited: Option<Instant>,
+    failure: Option<String>,
+}
+
+type AllPlaced = BTreeMap<Name, Placed>;
+
+pub(crate) async fn run(context: Context, orders: watch::Receiver<BTreeMap<Name, Order>>) {
+    let (root, (sender, placed)) = (place::root_beside(&context.run_dir), watch::channel(None));
+    // systemd and Docker may be slow, and must not delay a permit.
+    tokio::join!(place_permits(&root, orders, &sender), keep_jobs(context, &root, placed));
+}
+
+async fn place_permits(
+    root: &Path,
+    mut orders: watch::Receiver<BTreeMap<Name, Order>>,
+    placed: &watch::Sender<Option<AllPlaced>>,
+) {
+    while orders.changed().await.is_ok() {
+        let (orders, before) =
+            (orders.borrow_and_update().clone(), placed.borrow().clone().unwrap_or_default());
+        let root = root.to_owned();
+        let place = move |(name, order): (Name, Order)| {
+            let place = Place::new(&root, name.as_str());
+            let inherited = before.get(&name).map_or_else(|| place.permit(), |before| before.inherited);
+            let failure = place.set_permit(order.permit).err().map(|error| error.to_string());
+            let permit =
+                if let Permit::Run(_) = order.permit { Permit::Run(Instant::ZERO) } else { order.permit };
+            (name, Placed { serial: order.serial, permit, inherited, failure })
+        };
+        let Ok(all) =
+            tokio::task::spawn_blocking(move || Some(orders.into_iter().map(place).collect())).await
+        else {
+            return;
+        };
+        placed.send_if_modified(|before| std::mem::replace(before, all) != *before);
+    }
+}
+
+async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receiver<Option<AllPlaced>>) {
+    let (mut published, mut ordered_at) = (BTreeMap::new(), std::time::Instant::now());
+    loop {
+        let (state, all) = (context.states.borrow_and_update().clone(), placed.borrow_and_update().clone());
+        let mut pause = Duration::MAX;
+        if let Some(all) = all {
+            let found = keep_all(root, &state.site, &all).await;
+            for ((endpoint, seen), order) in found.iter().zip(all.values()) {
+                if !seen.is_idle && !matches!(order.permit, Permit::Run(_)) {
+                    pause = pause.min((ordered_at.elapsed() / LOOKS_PER_WAIT).clamp(LOOK_SOON, LOOK_EVERY));
+                } else if state.site.jobs_of(endpoint).next().is_some() {
+                    pause = pause.min(LOOK_EVERY);
+                }
+                if published.get(endpoint) != Some(seen) {
+                    context
+                        .publish(Observation::Jobs { endpoint: endpoint.clone(), seen: seen.clone().into() })
+                        .await;
+                }
+            }
+            published = found;
+        }
+        // The jobs of a removed endpoint are no longer stead's to stop. The newest state has every endpoint that has an order.
+        let newest = context.state();
+        Place::remove_all(root, |endpoint| {
+            !newest.site.endpoints.keys().any(|name| name.as_str() == endpoint)
+        });
+        tokio::select! {
+            changed = placed.changed() => match changed {
+                Ok(()) => ordered_at = std::time::Instant::now(),
+                Err(_) => return,
+            },
+            () = context.pause(Some(pause)) => {}
+        }
+    }
+}
+
+async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced) -> BTreeMap<Name, JobsSeen> {
+    let (mut found, mut markers) = (BTreeMap::new(), BTreeMap::new());
+    for (endpoint, order) in orders {
+        let place = Place::new(root, endpoint.as_str());
+        let (seen, programs) = keep(&place, order, &Vec::from_iter(site.jobs_of(endpoint))).await;
+        markers.extend(programs.all_units().map(|unit| (unit.clone(), place.marker())));
+        found.insert(endpoint.clone(), seen);
+    }
+    if let Err(error) = drop_ins::keep(root, &markers).await {
+        let problem = bounded_text(&format!("cannot keep it from starting at the next boot: {error}"));
+        for (endpoint, seen) in &mut found {
+            seen.problems.extend(site.jobs_of(endpoint).map(|(name, _)| (name.clone(), problem.clone())));
+        }
+    }
+    found
+}
+
+/// Makes the jobs of one endpoint follow the order.
+async fn keep(place: &Place, order: &Placed, jobs: &[(&Name, &JobTarget)]) -> (JobsSeen, Programs) {
+    // A permit that expires during the look could still have started a job.
+    let had_permit = place.has_valid_permit();
+    let (mut programs, mut problems, mut is_running) = (Programs::default(), BTreeMap::new(), false);
+    for (name, target) in jobs {
+        let found = programs.add(target).await;
+        is_running |= found.is_running;
+        problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
+    }
+    let steered = steer(place, order.permit, &programs, is_running).await;
+    if let Some(failure) = order.failure.clone().or(steered.as_ref().err().map(ToString::to_string)) {
+        let problem = bounded_text(&format!("cannot control it: {failure}"));
+        problems.extend(jobs.iter().map(|(name, _)| ((*name).clone(), problem.clone())));
+    }
+    let is_guarded = steered.unwrap_or(true);
+    let is_idle = !(had_permit
+        || is_running
+        || is_guarded
+        || place.is_in_use()
+        || matches!(order.permit, Permit::Run(_)));
+    (JobsSeen { serial: order.serial, is_idle, inherited: order.inherited, problems }, programs)
+}
+
+/// Starts the guard, or stops what runs without one. Returns whether a guard runs.
+async fn steer(place: &Place, permit: Permit, programs: &Programs, is_running: bool) -> io::Result<bool> {
+    place.set_programs(programs)?;
+    if programs.is_empty() {
+        return Ok(false);
+    }
+    let is_guarded = guard::is_running(place).await?;
+    match permit {
+        Permit::Run(_) if !is_guarded => guard::start(place).await?,
+        Permit::Stop if !is_guarded && is_running => programs.stop().await,
+        Permit::Run(_) | Permit::Wait | Permit::Stop => {}
+    }
+    Ok(is_guarded)
+}

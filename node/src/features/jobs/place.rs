@@ -1,0 +1,109 @@
+//! The directory through which the agent, the guard and `stead if-holder` talk about one endpoint. Every user can read it.
+//!
+//! | name | content |
+//! |---|---|
+//! | `permit` | a link whose target is the permit's instant on `CLOCK_BOOTTIME`, in nanoseconds |
+//! | `programs.json` | what the guard starts and stops |
+//! | `guarded` | exists while the guard runs. No unit of a job starts without it |
+//!
+//! A running command holds a shared lock on the directory. The files outlast an upgrade, so their formats do not change.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use stead_proto::features::jobs::permits::{Permit, is_valid};
+use stead_proto::time::Instant;
+
+use super::programs::Programs;
+use crate::base::{clock, replace};
+
+const PERMIT: &str = "permit";
+const PROGRAMS: &str = "programs.json";
+
+#[derive(Debug)]
+pub(super) struct Place(pub(super) PathBuf);
+
+/// Only root can enter the run directory itself.
+pub(super) fn root_beside(run_dir: &Path) -> PathBuf {
+    let mut root = run_dir.components().as_path().as_os_str().to_owned();
+    root.push("-jobs");
+    root.into()
+}
+
+/// The endpoints that have a directory.
+pub(super) fn endpoints(root: &Path) -> Vec<String> {
+    let entries = fs::read_dir(root).into_iter().flatten().flatten();
+    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+}
+
+impl Place {
+    pub(super) fn new(root: &Path, endpoint: &str) -> Self {
+        Self(root.join(endpoint))
+    }
+
+    /// A guard that finds no programs ends, and stops nothing.
+    pub(super) fn remove_all(root: &Path, is_gone: impl Fn(&str) -> bool) {
+        for endpoint in endpoints(root).into_iter().filter(|endpoint| is_gone(endpoint)) {
+            let _ = fs::remove_file(root.join(&endpoint).join(PROGRAMS));
+            let _ = fs::remove_dir_all(root.join(endpoint));
+        }
+    }
+
+    pub(super) fn permit(&self) -> Option<Instant> {
+        Some(Instant::from_ns(fs::read_link(self.0.join(PERMIT)).ok()?.to_str()?.parse().ok()?))
+    }
+
+    pub(super) fn has_valid_permit(&self) -> bool {
+        self.permit().is_some_and(|permit| is_valid(permit, clock::now()))
+    }
+
+    pub(super) fn set_permit(&self, permit: Permit) -> io::Result<()> {
+        if !self.0.exists() {
+            fs::create_dir_all(&self.0)?;
+            self.0
+                .ancestors()
+                .take(2)
+                .try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o755)))?;
+        }
+        match permit {
+            Permit::Run(at) => replace::link(&self.0.join(PERMIT), Path::new(&at.as_ns().to_string())),
+            Permit::Wait => Ok(()),
+            Permit::Stop => remove(&self.0.join(PERMIT)),
+        }
+    }
+
+    pub(super) fn programs(&self) -> Programs {
+        fs::read(self.0.join(PROGRAMS))
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn set_programs(&self, programs: &Programs) -> io::Result<()> {
+        if self.programs() == *programs {
+            return Ok(());
+        }
+        replace::private_file(&self.0.join(PROGRAMS), serde_json::to_vec(programs)?.as_slice())
+    }
+
+    pub(super) fn marker(&self) -> PathBuf {
+        self.0.join("guarded")
+    }
+
+    /// Counts a command as running until the result is dropped. The permit must be read afterwards.
+    pub(super) fn enter(&self) -> io::Result<File> {
+        let directory = File::open(&self.0)?;
+        directory.lock_shared().map(|()| directory)
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        File::open(&self.0).is_ok_and(|directory| directory.try_lock().is_err())
+    }
+}
+
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)
+        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

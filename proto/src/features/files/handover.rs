@@ -1,0 +1,108 @@
+//! When a holder whose gate is closed has sent the last changes of a SQLite database to its successor.
+
+use super::sqlite::Version;
+use crate::codec::versions::MeshVersion;
+use crate::id::NodeId;
+use crate::time::{Instant, Span};
+
+/// The first version whose servers fetch a snapshot when they are asked to.
+pub const SINCE: MeshVersion = MeshVersion(11);
+/// After this time the endpoint moves anyhow, and the rest is set aside.
+pub(crate) const HANDOVER_MAX: Span = Span::from_ms(30_000);
+/// The time for the requests that the application has accepted already.
+const QUIET: Span = Span::from_ms(400);
+/// What still writes after this time is no visitor.
+const BUSY_MAX: Span = Span::from_ms(5_000);
+/// A successor that has not answered for this long would not fetch anything.
+const SILENCE_MAX: Span = Span::from_ms(3_000);
+
+/// The core's request to send the last changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handover {
+    pub to: NodeId,
+    /// When the gate was closed. It tells one handover from the next.
+    pub begun: Instant,
+}
+
+/// One look at the database, and at the successor's copy.
+#[derive(Clone, Copy, Debug)]
+pub struct Round<'a> {
+    pub looked_at: Instant,
+    /// Whether the application had written since the last look.
+    pub has_changed: bool,
+    pub own: Option<&'a Version>,
+    /// `None` if the successor has not answered.
+    pub of_successor: Option<Option<&'a Version>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Sending {
+    pub handover: Handover,
+    since: Instant,
+    changed_at: Instant,
+    heard_at: Instant,
+    /// The first snapshot that has the visitors' last changes, unless a request was slow.
+    sufficient: Option<Version>,
+}
+
+impl Sending {
+    #[must_use]
+    pub const fn new(handover: Handover, now: Instant) -> Self {
+        Self { handover, since: now, changed_at: now, heard_at: now, sufficient: None }
+    }
+
+    /// Returns whether the successor has all that it can get.
+    pub fn take(&mut self, round: Round<'_>) -> bool {
+        let Round { looked_at: now, has_changed, own, of_successor } = round;
+        if has_changed {
+            self.changed_at = now;
+        }
+        if self.sufficient.is_none() && now.since(self.since) >= QUIET {
+            self.sufficient = own.cloned();
+        }
+        let Some(its) = of_successor else { return now.since(self.heard_at) >= SILENCE_MAX };
+        self.heard_at = now;
+        let is_quiet = now.since(self.changed_at) >= QUIET;
+        let is_busy = now.since(self.since) >= BUSY_MAX;
+        (is_quiet && its >= own) || (is_busy && its >= self.sufficient.as_ref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The time of the round that ends the sending. Each has its time, the own sequence, and that of the successor.
+    fn end_of(rounds: &[(u64, u64, Option<u64>)]) -> Option<u64> {
+        let version = |sequence| Version { sequence, ..Version::default() };
+        let handover = Handover { to: NodeId(2), begun: Instant::ZERO };
+        let (mut sending, mut before) = (Sending::new(handover, Instant::ZERO), 1);
+        let ends = |(ms, own, its): &&(u64, u64, Option<u64>)| {
+            sending.take(Round {
+                looked_at: Instant::ZERO.after(Span::from_ms(*ms)),
+                has_changed: core::mem::replace(&mut before, *own) != *own,
+                own: Some(&version(*own)),
+                of_successor: its.map(version).as_ref().map(Some),
+            })
+        };
+        rounds.iter().find(ends).map(|(ms, ..)| *ms)
+    }
+
+    #[test]
+    fn it_ends_when_the_database_is_quiet_and_the_successor_has_it() {
+        assert_eq!(
+            end_of(&[(0, 1, Some(1)), (300, 2, Some(1)), (500, 2, Some(2)), (700, 2, Some(2))]),
+            Some(700)
+        );
+        assert_eq!(end_of(&[(0, 2, Some(1)), (9_000, 2, Some(1)), (9_100, 2, Some(2))]), Some(9_100));
+    }
+
+    #[test]
+    fn neither_a_steady_writer_nor_a_silent_successor_holds_it_up_for_long() {
+        assert_eq!(
+            end_of(&[(0, 2, Some(1)), (500, 3, Some(2)), (4_000, 4, Some(3)), (5_000, 5, Some(4))]),
+            Some(5_000)
+        );
+        assert_eq!(end_of(&[(0, 2, Some(1)), (2_000, 2, None), (3_000, 2, None)]), Some(3_000));
+    }
+}

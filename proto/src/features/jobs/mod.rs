@@ -1,0 +1,31 @@
+//! Jobs: units, containers and commands that run only on the holder of an endpoint.
+//!
+//! The core issues a *permit*: "this server held the lease at that instant". A *guard* outside the agent runs the jobs while the
+//! permit is recent, and stops them otherwise. So they end in time even if the agent is dead or frozen.
+//!
+//! **Invariant.** The jobs of two servers never overlap, unless a whole server is paused. [`permits`] has the proof.
+
+pub(crate) mod observed;
+pub mod permits;
+pub mod spec;
+
+use crate::codec::versions::MeshVersion;
+use crate::id::Name;
+use crate::time::Instant;
+use alloc::{collections::BTreeMap, string::String};
+
+/// The first version whose reports tell that no job runs.
+pub const SINCE: MeshVersion = MeshVersion(11);
+
+/// What a server has found after it has carried out an [`permits::Order`] for one endpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JobsSeen {
+    /// That of the order.
+    pub serial: u64,
+    /// Whether no job runs, and none can start without a new permit.
+    pub is_idle: bool,
+    /// The permit that the previous agent of this boot has left.
+    pub inherited: Option<Instant>,
+    /// Why a service could not run here, or not only here.
+    pub problems: BTreeMap<Name, String>,
+}

@@ -1,0 +1,222 @@
+//! The jobs in the core: what their permits depend on, and the health of a service that need not run.
+
+use super::permits::{Order, Permit, Permits, Role};
+use super::{JobsSeen, SINCE};
+use crate::id::{Name, NodeId};
+use crate::isolation::Place;
+use crate::mesh::Context;
+use crate::report::ServiceSeen;
+use crate::rules::Rules;
+use crate::text::bounded_text;
+use crate::time::{Instant, Span};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{format, string::String};
+
+/// From the takeover on. A service that has not started by then is down.
+pub(crate) const START_WITHIN: Span = Span::from_ms(75_000);
+/// An earlier success may still be that of the last run.
+const STARTED_AFTER: Span = Span::from_ms(10_000);
+/// An application that has failed here is not tried again for this long. Otherwise one that fails everywhere would move all the time.
+const FAILURE_COUNTS_FOR: Span = Span::from_ms(300_000);
+
+/// This server's lease of one endpoint.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tenure {
+    /// Without a break.
+    pub(crate) since: Instant,
+    /// Whether it is handing the endpoint over.
+    pub(crate) is_leaving: bool,
+    pub(crate) is_data_writable: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct OwnJobs {
+    endpoints: BTreeMap<Name, EndpointJobs>,
+    /// The last orders.
+    orders: BTreeMap<Name, Order>,
+    /// When each server was last a member. A removed one may still run jobs.
+    servers: BTreeMap<NodeId, Instant>,
+}
+
+#[derive(Debug)]
+struct EndpointJobs {
+    permits: Permits,
+    /// With the first report in which this server had that lease.
+    tenure: Option<(Tenure, Place)>,
+    /// `None` until the server has looked.
+    problems: Option<BTreeMap<Name, String>>,
+    /// The services that have worked in this tenure.
+    started: BTreeSet<Name>,
+    failed: BTreeMap<Name, (Instant, String)>,
+}
+
+impl OwnJobs {
+    /// Runs just before the report `next` is made. Returns the orders if they have changed.
+    pub(crate) fn run(
+        &mut self,
+        context: Context<'_>,
+        now: Instant,
+        next: Place,
+        tenures: &BTreeMap<Name, Tenure>,
+    ) -> Option<BTreeMap<Name, Order>> {
+        let Context { me, state, .. } = context;
+        let is_on = state.version >= SINCE && state.is_server(me);
+        self.endpoints.retain(|name, _| is_on && state.site.endpoints.contains_key(name));
+        let others = state.members.values().filter(|member| member.role.serves() && member.id != me);
+        self.servers.extend(others.map(|member| (member.id, now)));
+        self.servers.retain(|_, seen_at| now.since(*seen_at) < super::permits::SUCCESSOR_WAITS);
+        let mut orders = BTreeMap::new();
+        for name in state.site.endpoints.keys().filter(|_| is_on) {
+            let jobs = self.endpoints.entry(name.clone()).or_insert_with(EndpointJobs::new);
+            jobs.follow(tenures.get(name).copied(), next);
+            let role = match jobs.tenure {
+                Some((Tenure { since, is_leaving: false, is_data_writable }, first)) => {
+                    let are_others_idle =
+                        self.servers.keys().all(|node| is_idle_since(context, *node, name, first));
+                    Role::Holder { since, are_others_idle, is_data_writable }
+                }
+                None if is_expected(context, now, name) => Role::Expected,
+                Some(_) | None => Role::Standby,
+            };
+            orders.insert(name.clone(), jobs.permits.decide(now, role));
+        }
+        (orders != self.orders).then(|| {
+            self.orders.clone_from(&orders);
+            orders
+        })
+    }
+
+    pub(crate) fn take(&mut self, endpoint: &Name, seen: JobsSeen) {
+        if let Some(jobs) = self.endpoints.get_mut(endpoint) {
+            jobs.permits.take(&seen);
+            jobs.problems = Some(seen.problems);
+        }
+    }
+
+    /// The endpoints of which this server runs no job.
+    pub(crate) fn idle(&self, now: Instant) -> BTreeSet<Name> {
+        self.endpoints
+            .iter()
+            .filter(|(_, jobs)| jobs.permits.is_idle(now))
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// The health of each job, in place of the result of its check. On a standby it tells whether the job could start.
+    pub(crate) fn health<'a>(
+        &mut self,
+        context: Context<'_>,
+        now: Instant,
+        checked: impl Fn(&Name) -> Option<&'a ServiceSeen>,
+    ) -> BTreeMap<Name, ServiceSeen> {
+        let (site, mut all) = (&context.state.site, BTreeMap::new());
+        for (endpoint, jobs) in &mut self.endpoints {
+            let has_permit =
+                self.orders.get(endpoint).is_some_and(|order| matches!(order.permit, Permit::Run(_)));
+            let is_needed =
+                |name| site.endpoints.get(endpoint).is_some_and(|spec| spec.services.contains(name));
+            jobs.failed.retain(|name, (at, _)| {
+                now.since(*at) < FAILURE_COUNTS_FOR && site.services.contains_key(name)
+            });
+            for (name, _) in site.jobs_of(endpoint) {
+                let seen = match jobs.tenure {
+                    Some((tenure, _)) => jobs.on_holder(now, name, tenure, has_permit, checked(name)),
+                    None => jobs.on_standby(name),
+                };
+                if let (ServiceSeen::Down(why), Some(_), true) = (&seen, jobs.tenure, is_needed(name)) {
+                    jobs.failed.insert(name.clone(), (now, why.clone()));
+                }
+                all.insert(name.clone(), seen);
+            }
+        }
+        all
+    }
+}
+
+impl EndpointJobs {
+    const fn new() -> Self {
+        Self {
+            permits: Permits::new(Rules::SOUND),
+            tenure: None,
+            problems: None,
+            started: BTreeSet::new(),
+            failed: BTreeMap::new(),
+        }
+    }
+
+    fn follow(&mut self, tenure: Option<Tenure>, next: Place) {
+        let same =
+            self.tenure.filter(|(before, _)| tenure.is_some_and(|tenure| tenure.since == before.since));
+        if same.is_none() {
+            self.started.clear();
+        }
+        self.tenure = tenure.map(|tenure| (tenure, same.map_or(next, |(_, first)| first)));
+    }
+
+    fn on_holder(
+        &mut self,
+        now: Instant,
+        name: &Name,
+        tenure: Tenure,
+        has_permit: bool,
+        checked: Option<&ServiceSeen>,
+    ) -> ServiceSeen {
+        let held_for = now.since(tenure.since);
+        match checked {
+            None | Some(ServiceSeen::Unknown) => ServiceSeen::Unknown,
+            Some(ServiceSeen::Healthy) => {
+                self.started.extend((held_for >= STARTED_AFTER).then(|| name.clone()));
+                self.failed.remove(name);
+                ServiceSeen::Healthy
+            }
+            Some(_) if tenure.is_leaving && !self.failed.contains_key(name) => {
+                ServiceSeen::Ailing("it stops for a handover".into())
+            }
+            Some(ServiceSeen::Ailing(why) | ServiceSeen::Down(why)) => {
+                let why = match (has_permit, tenure.is_data_writable) {
+                    _ if tenure.is_leaving => why,
+                    (true, _) => why,
+                    (false, true) => "it waits until it has stopped on the other servers",
+                    (false, false) => "it waits for its database",
+                };
+                match self.problem(name) {
+                    Some(problem) => ServiceSeen::Down(problem),
+                    None if self.started.contains(name) || held_for >= START_WITHIN => {
+                        ServiceSeen::Down(why.into())
+                    }
+                    None => ServiceSeen::Ailing(bounded_text(&format!("it has not started yet: {why}"))),
+                }
+            }
+        }
+    }
+
+    fn on_standby(&self, name: &Name) -> ServiceSeen {
+        let failure =
+            self.failed.get(name).map(|(_, why)| bounded_text(&format!("when it last ran here: {why}")));
+        match self.problem(name).or(failure) {
+            Some(why) => ServiceSeen::Down(why),
+            None if self.problems.is_some() => ServiceSeen::Healthy,
+            None => ServiceSeen::Unknown,
+        }
+    }
+
+    fn problem(&self, name: &Name) -> Option<String> {
+        self.problems.as_ref()?.get(name).cloned()
+    }
+}
+
+/// Whether `node` was idle when it had this server's report `first`, or a later one. That proves the order without a clock.
+fn is_idle_since(context: Context<'_>, node: NodeId, endpoint: &Name, first: Place) -> bool {
+    context.peer_table.last_report(node).is_some_and(|report| {
+        let head = report.reach_of(context.me).and_then(|reach| reach.head.as_ref());
+        report.idle.contains(endpoint) && head.is_some_and(|head| head.at >= first)
+    })
+}
+
+/// Before the first plan, an application that runs is left alone on all servers.
+fn is_expected(context: Context<'_>, now: Instant, endpoint: &Name) -> bool {
+    let first = context.state.plans.get(endpoint).and_then(|plan| plan.seats.first());
+    let holds =
+        |node| context.peer_table.fresh_report(now, node).is_some_and(|report| report.holds(endpoint));
+    first.is_none_or(|seat| seat.node == context.me) && !context.peers().any(holds)
+}

@@ -1,0 +1,120 @@
+//! When the jobs of one endpoint may run on this server.
+//!
+//! **Why two servers never run them at once.** A permit names an instant at which its server held the lease, so it precedes the lease of
+//! any successor. The jobs are dead [`SUCCESSOR_WAITS`] after that instant. A holder gets a permit only if
+//!
+//! 1. it has held the lease for that long without a break; or
+//! 2. every other server has reported, during this lease, that it is idle; or
+//! 3. its own last permit is still valid. Since then it has not reported that it is idle, and no other server can have waited long enough.
+
+use super::JobsSeen;
+use crate::rules::{Rule, Rules};
+use crate::time::{Instant, Span};
+
+/// How long a permit is valid. A restart of the agent takes less.
+pub const VALID_FOR: Span = Span::from_ms(5_000);
+/// systemd ends a guard that has been frozen for this long, and stops its jobs.
+pub const WATCHDOG: Span = Span::from_ms(3_000);
+/// The time between SIGTERM and SIGKILL.
+pub const KILL_AFTER: Span = Span::from_ms(5_000);
+/// The sum of these three, and two seconds for a slow server.
+pub const SUCCESSOR_WAITS: Span = Span::from_ms(15_000);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permit {
+    /// This server held the lease at that instant.
+    Run(Instant),
+    /// Start nothing, and let the last permit expire.
+    Wait,
+    /// Revoke the permit, and stop whatever runs.
+    Stop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Order {
+    /// Rises whenever the kind of permit changes.
+    pub serial: u64,
+    pub permit: Permit,
+}
+
+/// This server's part in the endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Holder {
+        /// It has held the lease without a break since then.
+        since: Instant,
+        /// Whether all other servers have reported that they are idle, after they had heard of this lease.
+        are_others_idle: bool,
+        is_data_writable: bool,
+    },
+    /// Nobody else is known to hold it, and the plan names this server.
+    Expected,
+    Standby,
+}
+
+#[derive(Clone, Debug)]
+pub struct Permits {
+    rules: Rules,
+    order: Order,
+    /// The last permit, unless it was revoked.
+    last: Option<Instant>,
+    /// Whether the previous agent's permit may still be taken up.
+    may_inherit: bool,
+    /// The last order after which the server was found idle.
+    idle_after: Option<u64>,
+}
+
+impl Permits {
+    #[must_use]
+    pub const fn new(rules: Rules) -> Self {
+        let order = Order { serial: 0, permit: Permit::Wait };
+        Self { rules, order, last: None, may_inherit: true, idle_after: None }
+    }
+
+    pub fn decide(&mut self, now: Instant, role: Role) -> Order {
+        let permit = match role {
+            Role::Holder { .. } if self.has_valid_permit(now) => Permit::Run(now),
+            Role::Holder { since, are_others_idle, is_data_writable } => {
+                let has_waited = now.since(since) >= SUCCESSOR_WAITS || !self.rules.has(Rule::JobsWait);
+                if is_data_writable && (are_others_idle || has_waited) {
+                    Permit::Run(now)
+                } else {
+                    Permit::Wait
+                }
+            }
+            Role::Expected => Permit::Wait,
+            Role::Standby => Permit::Stop,
+        };
+        match permit {
+            Permit::Run(at) => (self.last, self.may_inherit) = (Some(at), false),
+            Permit::Stop => (self.last, self.may_inherit) = (None, false),
+            Permit::Wait => {}
+        }
+        let is_new = core::mem::discriminant(&permit) != core::mem::discriminant(&self.order.permit);
+        self.order = Order { serial: self.order.serial + u64::from(is_new), permit };
+        self.order
+    }
+
+    pub fn take(&mut self, seen: &JobsSeen) {
+        if core::mem::take(&mut self.may_inherit) {
+            self.last = seen.inherited;
+        }
+        self.idle_after = seen.is_idle.then_some(seen.serial);
+    }
+
+    /// Whether this server may report that it runs no job.
+    #[must_use]
+    pub fn is_idle(&self, now: Instant) -> bool {
+        let is_current = |serial| serial == self.order.serial || !self.rules.has(Rule::JobsStopped);
+        self.idle_after.is_some_and(is_current) && !self.has_valid_permit(now)
+    }
+
+    fn has_valid_permit(&self, now: Instant) -> bool {
+        self.last.is_some_and(|at| is_valid(at, now))
+    }
+}
+
+#[must_use]
+pub fn is_valid(permit: Instant, now: Instant) -> bool {
+    permit <= now && now.since(permit) < VALID_FOR
+}

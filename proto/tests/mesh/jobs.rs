@@ -1,0 +1,138 @@
+//! Permits for what runs only on the holder, and applications that are stopped on the standbys.
+
+use crate::hosts::state;
+use crate::isolation::others;
+use crate::rebuilds::change_site;
+use crate::restart::shut_down;
+use crate::world::{World, settled, web, www};
+use stead_proto::features::jobs::JobsSeen;
+use stead_proto::features::jobs::permits::{Permit, SUCCESSOR_WAITS};
+use stead_proto::features::jobs::spec::{Job, JobTarget};
+use stead_proto::id::NodeId;
+use stead_proto::incident::IncidentKind;
+use stead_proto::mesh::{Event, Observation};
+use stead_proto::order::Act;
+
+const STEP_MS: u64 = 50;
+
+fn permit(world: &World, node: NodeId) -> Option<(u64, Permit)> {
+    let node = world.nodes.get(&node).filter(|node| node.mesh.is_some())?;
+    node.decided.jobs.get(&www()).map(|order| (order.serial, order.permit))
+}
+
+fn runs(world: &World, node: NodeId) -> bool {
+    matches!(permit(world, node), Some((_, Permit::Run(_))))
+}
+
+fn tell(world: &mut World, node: NodeId, seen: JobsSeen) {
+    world.handle(node, Observation::Jobs { endpoint: www(), seen: seen.into() }.into());
+}
+
+/// Runs until `is_done`, at most for `ms`, and returns the time. Jobs stop at once, except on `stubborn`.
+pub(crate) fn run_until(
+    world: &mut World,
+    ms: u64,
+    stubborn: Option<NodeId>,
+    is_done: impl Fn(&World) -> bool,
+) -> u64 {
+    let mut passed_ms = 0;
+    while passed_ms < ms && !is_done(world) {
+        for node in Vec::from_iter(world.nodes.keys().copied()) {
+            let Some((serial, _)) = permit(world, node) else { continue };
+            let is_idle = !runs(world, node) && stubborn != Some(node);
+            tell(world, node, JobsSeen { serial, is_idle, ..JobsSeen::default() });
+        }
+        world.run_ms(STEP_MS);
+        passed_ms += STEP_MS;
+    }
+    passed_ms
+}
+
+/// Returns the holder, which has a permit, and its successor.
+fn running() -> (World, NodeId, NodeId) {
+    let (mut world, _) = settled(3);
+    let holder = world.holders()[0];
+    let successor = others(&world, holder)[0];
+    assert!(run_until(&mut world, 3_000, None, |world| runs(world, holder)) < 3_000);
+    (world, holder, successor)
+}
+
+#[test]
+fn after_a_move_the_successor_waits_only_until_the_jobs_have_stopped() {
+    let (mut world, holder, successor) = running();
+    world.order(Act::Move { endpoint: www(), to: successor });
+    assert_eq!(run_until(&mut world, 6_000, Some(holder), |world| runs(world, successor)), 6_000);
+    assert_eq!((world.holders(), permit(&world, holder).unwrap().1), (vec![successor], Permit::Stop));
+    assert!(run_until(&mut world, 6_000, None, |world| runs(world, successor)) <= 1_000);
+}
+
+#[test]
+fn the_successor_of_a_silent_holder_waits_the_whole_time() {
+    let (mut world, holder, successor) = running();
+    world.crash(holder);
+    let waited_ms = run_until(&mut world, 30_000, None, |world| runs(world, successor));
+    assert!((0..1_500).contains(&(waited_ms - SUCCESSOR_WAITS.as_ms())), "{waited_ms}");
+}
+
+#[test]
+fn a_report_from_before_the_lease_proves_nothing() {
+    let (mut world, holder, successor) = running();
+    let third = others(&world, holder)[1];
+    run_until(&mut world, 2_000, None, |_| false);
+    world.crash(third);
+    world.order(Act::Move { endpoint: www(), to: successor });
+    assert!(run_until(&mut world, 30_000, None, |world| runs(world, successor)) >= SUCCESSOR_WAITS.as_ms());
+}
+
+#[test]
+fn a_restarted_agent_takes_up_its_permit() {
+    let (mut world, holder, successor) = running();
+    run_until(&mut world, 1_000, Some(successor), |_| false);
+    let Some((_, Permit::Run(at))) = permit(&world, holder) else { panic!("it runs") };
+    shut_down(&mut world, holder, Event::Restart);
+    world.boot(holder);
+    world.run_ms(1_000);
+    assert_eq!(permit(&world, holder).unwrap().1, Permit::Wait);
+    tell(&mut world, holder, JobsSeen { inherited: Some(at), ..JobsSeen::default() });
+    assert!(run_until(&mut world, 3_000, Some(successor), |world| runs(world, holder)) <= STEP_MS);
+}
+
+/// The application runs only on the holder.
+fn cold() -> (World, NodeId, NodeId) {
+    let (mut world, holder, successor) = running();
+    let job = Job { endpoint: www(), target: JobTarget::Unit("app.service".into()) };
+    change_site(&mut world, |site| {
+        let service = site.services.get_mut(&web()).unwrap();
+        (service.job, service.restart) = (Some(job), None);
+    });
+    others(&world, holder).into_iter().for_each(|node| world.service(node, false));
+    run_until(&mut world, 20_000, None, |_| false);
+    (world, holder, successor)
+}
+
+#[test]
+fn a_stopped_standby_is_no_incident_and_takes_over_from_a_failed_application() {
+    let (mut world, holder, successor) = cold();
+    assert_eq!(
+        state(&world).incidents.iter().filter(|incident| incident.closed_unix_ms.is_none()).count(),
+        0
+    );
+    world.service(holder, false);
+    assert!(run_until(&mut world, 5_000, None, |world| runs(world, successor)) <= 2_000);
+    assert!(world.node(successor).decided.holding_page, "until it has started");
+    world.service(successor, true);
+    run_until(&mut world, 100_000, None, |_| false);
+    assert_eq!((world.holders(), world.node(successor).decided.holding_page), (vec![successor], false));
+}
+
+#[test]
+fn an_application_that_starts_nowhere_is_tried_once_on_each_server() {
+    let (mut world, holder, _) = cold();
+    world.service(holder, false);
+    run_until(&mut world, 280_000, None, |_| false);
+    let moves =
+        state(&world).incidents.iter().filter(|it| matches!(it.matter, IncidentKind::Move(_))).count();
+    let demotions =
+        state(&world).incidents.iter().filter(|it| matches!(it.matter, IncidentKind::Demoted(_))).count();
+    assert_eq!((moves, demotions), (2, 0));
+}
