@@ -8,6 +8,7 @@ use crate::host::{bash, output_of, until};
 use anyhow::{Context as _, bail};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::ffi::OsString;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -27,14 +28,25 @@ pub(crate) struct Enclosure {
 
 impl Enclosure {
     /// Runs this program again in a new enclosure below `parent`. Returns whether it succeeded.
-    pub(crate) fn run(parent: &Path, arguments: &[OsString]) -> anyhow::Result<bool> {
+    ///
+    /// `number` tells the enclosures of this process apart. What the program prints goes to `output`, if there is one.
+    pub(crate) fn run(
+        parent: &Path,
+        number: usize,
+        arguments: &[OsString],
+        output: Option<File>,
+    ) -> anyhow::Result<bool> {
         let interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))?;
         }
-        let enclosure = Self::at(&parent.join(format!("stead-machines-{}", std::process::id())))?;
+        let enclosure = Self::at(&parent.join(format!("stead-machines-{}-{number}", std::process::id())))?;
         fs::create_dir_all(&enclosure.directory)?;
-        let mut child = Command::new("setpriv")
+        let mut command = Command::new("setpriv");
+        if let Some(output) = output {
+            command.stdout(output.try_clone()?).stderr(output);
+        }
+        let mut child = command
             .args([
                 "--pdeathsig",
                 "KILL",

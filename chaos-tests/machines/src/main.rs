@@ -31,9 +31,13 @@ use enclosure::Enclosure;
 use image::{Debian, Images};
 use program::Program;
 use scenarios::{SCENARIOS, Scenario};
+use std::fs::{self, File};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::time::Instant;
+use std::{iter, panic, thread};
 use world::World;
 
 /// Run the shipped program on whole Debian machines. Needs root.
@@ -43,7 +47,7 @@ use world::World;
 The first run makes the machines' images in target/machines, which takes some minutes.
 
 Examples:
-  cargo lab machines                        # all scenarios
+  cargo lab machines --jobs 3               # all scenarios, three at a time
   cargo lab machines readme --debian 13
   cargo lab machines wordpress --shell      # look around after a failure")]
 struct Options {
@@ -59,6 +63,9 @@ struct Options {
     /// After a failure, open a shell on the laptop before the machines are removed
     #[arg(long)]
     shell: bool,
+    /// Run this many scenarios at once. Each writes a log in target/machines
+    #[arg(long, value_name = "N", default_value = "1", conflicts_with = "shell")]
+    jobs: NonZeroUsize,
     /// Only build the program and make the images
     #[arg(long)]
     prepare: bool,
@@ -123,17 +130,18 @@ fn run_all(
     if options.prepare {
         return Ok(());
     }
+    let waiting = Mutex::new(runs.iter().enumerate());
+    let next = || waiting.lock().ok()?.next();
+    let work = || -> anyhow::Result<Vec<_>> {
+        iter::from_fn(next).map(|(number, run)| run_one(number, *run, directory, options)).collect()
+    };
     let mut results = Vec::new();
-    for (scenario, debian) in runs {
-        let title = format!("{} on Debian {}", scenario.name, debian.number());
-        println!("\n==> {title}");
-        let mut arguments = vec![scenario.name.into(), "--debian".into(), debian.number().into()];
-        arguments.extend(options.program.iter().flat_map(|path| ["--program".into(), path.into()]));
-        arguments.extend(options.shell.then(|| "--shell".into()));
-        let begun = Instant::now();
-        let has_passed = Enclosure::run(directory, &arguments)?;
-        results.push((has_passed, format!("{title} ({} s)", begun.elapsed().as_secs())));
-    }
+    thread::scope(|scope| {
+        for worker in Vec::from_iter((0..options.jobs.get()).map(|_| scope.spawn(work))) {
+            results.extend(worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?);
+        }
+        anyhow::Ok(())
+    })?;
     println!();
     for (has_passed, title) in &results {
         println!("{}: {title}", if *has_passed { "ok" } else { "FAILED" });
@@ -142,6 +150,32 @@ fn run_all(
     println!("machines: {} passed, {failed} failed", results.len() - failed);
     ensure!(failed == 0, "a scenario failed; `--shell` lets you look around");
     Ok(())
+}
+
+/// Returns whether the scenario has passed, and its line for the summary.
+fn run_one(
+    number: usize,
+    (scenario, debian): (&Scenario, Debian),
+    directory: &Path,
+    options: &Options,
+) -> anyhow::Result<(bool, String)> {
+    let title = format!("{} on Debian {}", scenario.name, debian.number());
+    let mut arguments = vec![scenario.name.into(), "--debian".into(), debian.number().into()];
+    arguments.extend(options.program.iter().flat_map(|path| ["--program".into(), path.into()]));
+    arguments.extend(options.shell.then(|| "--shell".into()));
+    let log = (options.jobs.get() > 1)
+        .then(|| directory.join(format!("{}-on-{}.log", scenario.name, debian.number())));
+    match &log {
+        Some(log) => println!("==> {title}, into {}", log.display()),
+        None => println!("\n==> {title}"),
+    }
+    let begun = Instant::now();
+    let has_passed =
+        Enclosure::run(directory, number, &arguments, log.as_ref().map(File::create).transpose()?)?;
+    if let Some(log) = log.filter(|_| !has_passed) {
+        println!("\n{title} has failed:\n{}", String::from_utf8_lossy(&fs::read(log)?));
+    }
+    Ok((has_passed, format!("{title} ({} s)", begun.elapsed().as_secs())))
 }
 
 fn play(scenario: &Scenario, mut world: World, options: &Options) -> anyhow::Result<()> {

@@ -42,6 +42,13 @@ pub(crate) fn link(path: &Path, target: &Path) -> io::Result<()> {
     replacement.commit()
 }
 
+/// The same for a link that means nothing after a reboot. It never waits for the disk.
+pub(crate) fn volatile_link(path: &Path, target: &Path) -> io::Result<()> {
+    let replacement = Replacement::of(path);
+    symlink(target, replacement.temporary())?;
+    fs::rename(replacement.temporary(), path)
+}
+
 impl Replacement {
     /// For a file that only one process writes. The temporary name is fixed, so what a crash has left is used again.
     #[must_use]

@@ -54,6 +54,8 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.wait_for("stead status")?;
     laptop.enter("stead services")?;
     laptop.wait_for("! ssh web2 pgrep -x beat")?;
+    // It requires the worker, which has just been stopped.
+    laptop.shell.run("ssh web2 systemctl is-active front")?;
     let begun = uptime()?;
     check_restart(world, &laptop)?;
 

@@ -18,6 +18,7 @@ cd /etc/systemd/system
 printf '[Service]\nExecStart=/srv/image/bin/beat worker\nRestart=always\n[Install]\nWantedBy=multi-user.target\n' > worker.service
 printf '[Service]\nType=oneshot\nExecStart=/srv/image/bin/beat timer\n' > mail.service
 printf '[Timer]\nOnCalendar=*:*:*\nAccuracySec=100ms\n[Install]\nWantedBy=timers.target\n' > mail.timer
+printf '[Unit]\nRequires=worker.service\n[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' > front.service
 # Stands in for cron, which starts a command only once a minute.
 cat > often.service << 'END'
 [Service]
@@ -26,4 +27,4 @@ ExecStart=/bin/sh -c 'while sleep 0.5; do stead if-holder -- /srv/image/bin/beat
 [Install]
 WantedBy=multi-user.target
 END
-systemctl enable --now worker.service mail.timer often.service
+systemctl enable --now worker.service mail.timer often.service front.service

@@ -68,7 +68,9 @@ impl Place {
                 .try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o755)))?;
         }
         match permit {
-            Permit::Run(at) => replace::link(&self.0.join(PERMIT), Path::new(&at.as_ns().to_string())),
+            Permit::Run(at) => {
+                replace::volatile_link(&self.0.join(PERMIT), Path::new(&at.as_ns().to_string()))
+            }
             Permit::Wait => Ok(()),
             Permit::Stop => remove(&self.0.join(PERMIT)),
         }

@@ -79,17 +79,20 @@ impl Programs {
     pub(super) async fn stop(&self) {
         let (units, seconds) =
             (Vec::from_iter(self.all_units().cloned()), (KILL_AFTER.as_ms() / 1_000).to_string());
-        let with_units = |words: [&'static str; 3]| words.into_iter().chain(units.iter().map(String::as_str));
+        let with_units =
+            |words: &'static [&str]| words.iter().copied().chain(units.iter().map(String::as_str));
         let stop_units = async {
             let stopped = async {
-                let _ = run("systemctl", with_units(["stop", "--no-block", "--"])).await;
+                // A web server that requires a job must go on.
+                let words = &["stop", "--no-block", "--job-mode=ignore-dependencies", "--"];
+                let _ = run("systemctl", with_units(words)).await;
                 while are_running(&units).await.unwrap_or(true) {
                     sleep(LOOK_EVERY).await;
                 }
             };
             if !units.is_empty() && timeout(Duration::from_millis(KILL_AFTER.as_ms()), stopped).await.is_err()
             {
-                let _ = run("systemctl", with_units(["kill", "--signal=SIGKILL", "--"])).await;
+                let _ = run("systemctl", with_units(&["kill", "--signal=SIGKILL", "--"])).await;
             }
         };
         let containers = self.containers.iter().map(|name| run("docker", ["stop", "-t", &seconds, name]));
