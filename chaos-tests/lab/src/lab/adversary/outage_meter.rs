@@ -10,6 +10,7 @@ use stead_deploy::lab::{now, outage};
 use stead_proto::time::{Instant, Span};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// A running visitor, and the start of the measurement.
 pub(super) struct OutageMeter {
@@ -28,14 +29,22 @@ impl OutageMeter {
         Ok(Self { visitor, since: now() })
     }
 
-    /// Stops the visitor and returns the longest outage. An outage that has not ended counts as the whole
-    /// time.
+    /// Returns the longest outage up to now. One that has not ended is waited for.
     pub(super) fn finish(self) -> anyhow::Result<Span> {
+        let end = now();
+        let is_served =
+            || self.visitor.so_far().visits.iter().any(|visit| visit.due >= end && outage::is_good(visit));
+        while !is_served() {
+            ensure!(
+                u128::from(now().since(end).as_ms()) < TIMEOUT.as_millis(),
+                "the visitor is no longer answered"
+            );
+            std::thread::sleep(LOOK_EVERY);
+        }
         let visit_log = self.visitor.stop()?;
         ensure!(visit_log.lost == 0, "the visitor's log overflowed");
         let gaps = outage::outages(&visit_log.visits);
-        let concerned = gaps.iter().filter(|gap| gap.until.is_none_or(|until| until >= self.since));
-        let lengths = concerned.map(|gap| gap.length().unwrap_or_else(|| now().since(self.since)));
-        Ok(lengths.max().unwrap_or(Span::ZERO))
+        let concerned = gaps.iter().filter(|gap| gap.until >= Some(self.since));
+        Ok(concerned.filter_map(outage::Gap::length).max().unwrap_or(Span::ZERO))
     }
 }

@@ -40,8 +40,9 @@ impl Workstation {
             NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
         let dns = access(at, &names)?;
         let authorities = hosts.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&dns))?;
-        // Adapt the example: the lab has another DNS service and no systemd.
+        // Adapt the example: the lab has another DNS service, no systemd, and a site without TLS.
         let site = EXAMPLE
+            .replace("ports = [80, 443]", "ports = [80]")
             .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
             .replace("restart = { unit = \"nginx.service\" }\n", "");
         fs::write(directory.join("site.toml"), site)?;

@@ -28,9 +28,8 @@ pub fn running_site_walk(program: &Path, directory: &Path) -> anyhow::Result<()>
     let Workstation { hosts, dns, .. } = &workstation;
     point_name_to_serving(&workstation)?;
     let site = fs::read_to_string(directory.join("site.toml"))?;
-    // A busy test machine must not pass for a failing server, and the sample site has no TLS.
+    // A busy test machine must not pass for a failing server.
     let site = site
-        .replace("ports = [80, 443]", "ports = [80]")
         .replace("[service.web]\n", "[service.web]\ntimeout = '5s'\n")
         .replace("[endpoint.www]\n", "[endpoint.www]\nprefer = ['web1']\nlease = '2s'\n");
     let write_site = |url| fs::write(directory.join("site.toml"), site.replace(RIGHT_URL, url));
