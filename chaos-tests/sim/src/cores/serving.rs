@@ -12,6 +12,7 @@ use crate::models::database::Source;
 use crate::models::view::View;
 use std::collections::BTreeMap;
 use stead_proto::features::database::spec::Alone;
+use stead_proto::features::forwarding::{Admission, Route};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Now;
 
@@ -120,8 +121,13 @@ impl World {
         }
         for host in self.hosts.values().filter(|host| host.id != holder && spec.forward.is_some()) {
             let routes = host.agent.as_ref().map(|agent| &agent.decided.forwarding.table.routes);
-            let weight = routes.and_then(|routes| routes.values().next()?.weights.get(&holder));
-            if weight.is_none_or(|weight| *weight == 0) {
+            // Where all serve, a server that has seen the holder demoted rightly prefers the others for some minutes.
+            let has_server = |route: &Route| {
+                let may_serve = |node: &NodeId| spec.is_served_by_all() || *node == holder;
+                route.admission == Admission::Open
+                    || route.weights.iter().any(|(node, weight)| *weight > 0 && may_serve(node))
+            };
+            if !routes.and_then(|routes| routes.values().next()).is_some_and(has_server) {
                 return Err(format!("{} does not forward to the holder {holder}: {routes:?}", host.id));
             }
         }
