@@ -260,6 +260,7 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
+            | Answer::Release(_)
             | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
@@ -361,6 +362,7 @@ mod tests {
                 | Request::Inspect
                 | Request::Forecast
                 | Request::Secrets
+                | Request::Release(_)
                 | Request::Remains
                 | Request::Recover(_) => {
                     panic!("unexpected request")

@@ -334,17 +334,19 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         ))
     })?;
     // The address behind a name changes with the drill.
-    let has_address = !matches!(spec.driver, Driver::Dns(_));
+    let has_address = !matches!(spec.driver, Driver::Dns(_) | Driver::Tunnel(_));
     let at = spec.ports.first().filter(|_| has_address).map(|port| SocketAddr::new(spec.address, *port));
     let domain = spec.domain().filter(|_| !has_address).zip(spec.ports.first());
-    let routed = !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
+    let routed = spec.driver.is_routed();
     Ok(DrillPlan {
         from: (holder.id, holder.name.to_string()),
         to: (next.id, next.name.to_string()),
         at,
         domain: domain.map(|((dns, host), port)| (dns.clone(), host.into(), *port)),
         routed,
-        pauses: state.site.is_cold(spec) || state.site.sqlite_of(endpoint).next().is_some(),
+        pauses: state.site.is_cold(spec)
+            || spec.connector().is_some()
+            || state.site.sqlite_of(endpoint).next().is_some(),
         databases: following(state, endpoint, holder.id, next.id),
     })
 }

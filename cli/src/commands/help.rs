@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "deploy", "init"]),
     ("Inspect", &["status", "watch", "why", "doctor", "away", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
-    ("Configure", &["apply", "site", "notify", "firewall", "database", "files", "backup"]),
+    ("Configure", &["apply", "sync", "site", "notify", "firewall", "database", "files", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "unprotect", "agent", "if-holder"]),
     ("Hostile servers", &["inspect", "accept", "isolate", "readmit", "abuse-report"]),

@@ -44,7 +44,7 @@ mod what_if;
 mod why;
 
 use crate::exit::{CODES, Exit, Failure};
-use crate::features::{abuse, backup, database, files, firewall, integrity, jobs, notify};
+use crate::features::{abuse, backup, database, files, firewall, integrity, jobs, notify, release};
 use crate::output::Output;
 use clap::{Parser, Subcommand};
 use deploy::DeployArgs;
@@ -101,6 +101,8 @@ enum Command {
     WhatIf(what_if::WhatIfArgs),
     Recover(recover::RecoverArgs),
     Apply(apply::ApplyArgs),
+    Sync(release::command::SyncArgs),
+    InstallRelease(release::command::InstallReleaseArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
     #[command(subcommand)]
@@ -165,6 +167,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::WhatIf(args) => on_runtime(session()?, async |s| what_if::run(s, args).await),
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
+        Command::Sync(args) => on_runtime(session()?, async |s| release::command::run(s, args).await),
+        Command::InstallRelease(args) => release::command::install_release(args),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
         Command::Backup(args) => on_runtime(session()?, async |s| backup::command::run(s, args).await),
         Command::Database(args) => on_runtime(session()?, async |s| database::command::run(s, args).await),
@@ -218,6 +222,7 @@ mod tests {
     fn source_of(command: &str) -> String {
         let module = match command {
             "accept" => "features/integrity/command".into(),
+            "sync" => "features/release/command".into(),
             "abuse-report" => "features/abuse/command".into(),
             "backup" | "database" | "files" | "firewall" | "notify" => format!("features/{command}/command"),
             _ => format!("commands/{}", command.replace('-', "_")),

@@ -25,4 +25,5 @@ pub(crate) mod jobs;
 pub(crate) mod notify;
 pub(crate) mod pages;
 pub(crate) mod rebuild;
+pub(crate) mod release;
 pub(crate) mod status_page;

@@ -28,7 +28,7 @@ pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
             Driver::Vip => true,
             // Dedicated servers (`hetzner-robot`) may also report Hetzner as their vendor.
             Driver::FloatingIp(floating) => floating.dns.is_none() && !floating.service.starts_with(service),
-            Driver::Dns(_) | Driver::Exec(_) => false,
+            Driver::Dns(_) | Driver::Exec(_) | Driver::Tunnel(_) => false,
         });
         found.warnings.extend(unreached.map(|(server, _)| {
             format!(

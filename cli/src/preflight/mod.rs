@@ -72,7 +72,7 @@ pub(crate) fn visited_addresses(spec: &EndpointSpec, file: &Path) -> BTreeSet<Ip
 
 fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
     let mut found = Findings::default();
-    if matches!(spec.driver, Driver::Vip | Driver::Exec(_)) {
+    if !spec.driver.is_routed() {
         return found;
     }
     let serving = resolve(servers.iter().filter(|server| server.role.serves()));

@@ -50,7 +50,7 @@ use crate::base::clock::Clock;
 use crate::base::identity::Identity;
 use crate::base::systemd::Systemd;
 use crate::consensus::Consensus;
-use crate::features::{Links, Reads};
+use crate::features::{Links, Reads, release};
 use crate::kernel::gate::PacketGate;
 use crate::transport::{Datagram, Directory, Inbound};
 
@@ -175,6 +175,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
     let (dump_sender, dump_reads) = mpsc::channel(BACKUP_PLACES_MAX);
     let (file_sender, file_reads) = mpsc::channel(DIRECTORIES_MAX * FILES_SERVERS_MAX);
+    let (release_sender, release_reads) = mpsc::channel(release::QUESTIONS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
     let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
     let event_loop = EventLoop {
@@ -220,6 +221,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
         rejected_connections: rejected_sender,
         dump_reads: dump_sender,
         file_reads: file_sender,
+        release_reads: release_sender,
     };
 
     tasks.spawn(inbox.run(parts.messages));
@@ -266,6 +268,6 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
         followed,
         rejected_connections,
         recoveries,
-        reads: Reads { dumps: dump_reads, files: file_reads },
+        reads: Reads { dumps: dump_reads, files: file_reads, release: release_reads },
     })
 }

@@ -34,6 +34,7 @@ pub(super) struct Inbox {
     pub(super) rejected_connections: mpsc::Sender<SocketAddr>,
     pub(super) dump_reads: mpsc::Sender<crate::transport::bulk::Asked>,
     pub(super) file_reads: mpsc::Sender<crate::transport::bulk::Asked>,
+    pub(super) release_reads: mpsc::Sender<crate::transport::bulk::Asked>,
 }
 
 impl Inbox {
@@ -109,6 +110,7 @@ impl Inbox {
             // The peer sees a dropped request, and tries again.
             Ok(PeerRequest::Dump(frame)) => drop(self.dump_reads.try_send((from, frame.into(), reply))),
             Ok(PeerRequest::Files(frame)) => drop(self.file_reads.try_send((from, frame.into(), reply))),
+            Ok(PeerRequest::Release(frame)) => drop(self.release_reads.try_send((from, frame.into(), reply))),
             Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
         }
     }

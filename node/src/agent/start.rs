@@ -268,6 +268,7 @@ impl Starting<'_> {
         let calls = Calls {
             dumps: rpc::bulk_calls(transport.clone(), rpc::DUMP),
             files: rpc::bulk_calls(transport.clone(), rpc::FILES),
+            release: rpc::bulk_calls(transport.clone(), rpc::RELEASE),
         };
         let server = Server { config, identity: &node.identity, transport, instance: &node.instance, calls };
         features::start(&context, server, &self.links, reads, tasks);

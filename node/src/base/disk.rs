@@ -32,7 +32,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
 }
 
 /// What tells that a file has changed, without reading it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     inode: u64,
     bytes: u64,

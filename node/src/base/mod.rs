@@ -6,6 +6,7 @@ pub mod config;
 pub(crate) mod disk;
 pub(crate) mod http_request;
 pub mod identity;
+pub(crate) mod no_follow;
 pub mod program;
 pub mod replace;
 pub(crate) mod seccomp;

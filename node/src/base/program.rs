@@ -60,7 +60,23 @@ pub(crate) async fn run(command: &mut Command, input: &str, within: Duration) ->
     finish(command, input, within).await
 }
 
-/// The same for a thread that may block.
+/// Returns what a program prints. If it fails, the error is its complaint.
+pub(crate) async fn output_of(command: &mut Command, within: Duration) -> io::Result<String> {
+    // Only the process that systemd has started may notify it.
+    let output = run(command.env_remove("NOTIFY_SOCKET"), "", within).await.map_err(io::Error::other)?;
+    if output.status.success() {
+        Ok(output.stdout)
+    } else {
+        Err(io::Error::other(output.stderr.trim().to_owned()))
+    }
+}
+
+/// The path of this program, also after an upgrade has replaced its file.
+pub(crate) fn own_path() -> io::Result<String> {
+    Ok(std::env::current_exe()?.display().to_string().trim_end_matches(" (deleted)").into())
+}
+
+/// [`run`] for a thread that may block.
 pub(crate) fn run_blocking(command: &mut Command, input: &str, within: Duration) -> Result<Output, Error> {
     on_own_runtime(run(command, input, within), |_| {})
 }

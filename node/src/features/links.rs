@@ -32,6 +32,7 @@ pub(crate) struct Links {
     pub(crate) tls_keys: TlsKeys,
     pub(crate) snapshots: Catalog,
     pub(crate) findings: Findings,
+    pub(crate) comparisons: super::release::Requests,
     /// One part of the status for each file that the site names and this server lacks.
     pub(crate) missing_files: watch::Sender<Vec<FallbackSeen>>,
 }
@@ -40,10 +41,12 @@ pub(crate) struct Links {
 pub(crate) struct Calls {
     pub(crate) dumps: Call,
     pub(crate) files: Call,
+    pub(crate) release: Call,
 }
 
 /// The peers' requests for this server's data.
 pub(crate) struct Reads {
     pub(crate) dumps: mpsc::Receiver<Asked>,
     pub(crate) files: mpsc::Receiver<Asked>,
+    pub(crate) release: mpsc::Receiver<Asked>,
 }

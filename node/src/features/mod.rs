@@ -23,6 +23,7 @@ pub(crate) mod locks;
 pub mod notify;
 pub(crate) mod pages;
 pub(crate) mod rebuild;
+pub mod release;
 pub(crate) mod secret_files;
 pub mod status_page;
 
@@ -89,6 +90,7 @@ pub(crate) fn start(
     tasks.spawn(locks::run(context.clone()));
     tasks.spawn(notify::heartbeat::run(context.clone()));
     tasks.spawn(rebuild::run(context.clone(), identity.clone()));
+    tasks.spawn(release::run(context.clone(), calls.release, reads.release, links.comparisons.clone()));
     tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));
     tasks.spawn(status_page::run(context.clone(), links.tls_keys.clone()));
 }

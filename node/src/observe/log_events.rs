@@ -79,6 +79,8 @@ log_events! {
     CONFIG_REFUSED = "config-refused": "agent.toml has errors and was not loaded",
     CONFIGURATION_LOADED = "configuration-loaded": "this server installed configuration files of the site, and reloaded the application",
     ROLLOUT_FAILED = "rollout-failed": "new configuration files failed on this server, which returns to the earlier ones",
+    RELEASE_INSTALLED = "release-installed": "this server has installed the release that a sync brought, and it works",
+    SYNC_FAILED = "sync-failed": "this server could not store, fetch or run a release, or cannot put the earlier one back",
     MACHINE_CREATED = "machine-created": "this server had a provider create the machine that replaces another server",
     REBUILD_DELAYED = "rebuild-delayed": "this server cannot create a machine, or cannot get its secrets; it tries again",
 }

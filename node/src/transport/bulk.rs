@@ -1,4 +1,4 @@
-//! Calls that carry dumps and files between agents.
+//! Calls that carry dumps, files and releases between agents.
 //!
 //! They use the mesh's own connections, so they need no port and end with an isolation. A caller asks for one chunk
 //! at a time, which bounds what is queued ahead of a lease.

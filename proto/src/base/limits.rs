@@ -285,6 +285,20 @@ pub const LANGUAGES_MAX: usize = 16;
 pub const FREE_BYTES_MIN: u64 = 1 << 30;
 pub const FREE_INODES_MIN: u64 = 10_000;
 
+/// A server that is silent for longer during a rollout or a sync has not just restarted its agent.
+pub const RESTART_MS_MAX: u32 = 30_000;
+/// Entries in each list of `[release]`.
+pub const RELEASE_NAMES_MAX: usize = 64;
+/// Files, directories and links in a release. A comparison has two listings in memory.
+pub const RELEASE_FILES_MAX: usize = 200_000;
+pub const RELEASE_PATH_BYTES_MAX: usize = 1_024;
+/// Bytes of its files and images. Each server reads all of them when its agent starts.
+pub const RELEASE_BYTES_MAX: u64 = 20 << 30;
+/// Bytes of an encoded listing.
+pub const LISTING_BYTES_MAX: usize = 64 << 20;
+/// Differences in an answer to an operator.
+pub const DIFFERENCES_LISTED_MAX: usize = 1_000;
+
 // The paths of earlier releases.
 #[doc(hidden)]
 pub use RELOAD_STATE_EVERY as REBUILD_EVERY;

@@ -27,4 +27,5 @@ pub mod locks;
 pub mod notify;
 pub mod pages;
 pub mod rebuild;
+pub mod release;
 pub mod status_page;

@@ -11,6 +11,7 @@ use crate::features::backup::Snapshot;
 use crate::features::database::Survey;
 use crate::features::database::spec::Installation;
 use crate::features::notify::{RecipientSeen, Secret};
+use crate::features::release::Comparison;
 use crate::history::Series;
 use crate::id::{Name, NodeId};
 use crate::isolation::Accusation;
@@ -56,6 +57,8 @@ pub enum Request {
     Forecast,
     /// Get the files of `secrets` under `[rebuild]`. Only the new server of a rebuild may send it.
     Secrets,
+    /// Scan the release of this server and of that one anew, and compare them.
+    Release(NodeId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +91,7 @@ pub enum Answer {
     Forecast(Box<Forecast>),
     /// By file name. Each is a [`Secret::Here`].
     Secrets(BTreeMap<String, Secret>),
+    Release(Box<Comparison>),
 }
 
 impl Request {
@@ -146,6 +150,7 @@ impl Answer {
             | Self::Inspection(_)
             | Self::Forecast(_)
             | Self::Secrets(_)
+            | Self::Release(_)
             | Self::Remains(_)
             | Self::Recovers(_) => {}
         }

@@ -25,6 +25,8 @@ use crate::features::notify::outbox::Outbox;
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
 use crate::features::rebuild::RebuildSeen;
+use crate::features::release::observed::OwnRelease;
+use crate::features::release::{Comparison, Progress, ReleaseSeen};
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::report::upkeep::UpkeepSeen;
@@ -73,10 +75,17 @@ pub enum Observation {
     Pings(BTreeMap<Name, Option<String>>),
     /// This server's part in a rebuild, if it has one.
     Rebuild(Option<RebuildSeen>),
+    /// This server's release beside that of the reference; `None` if it has none.
+    Release(Option<Box<Comparison>>),
     /// The successor has the last changes of a SQLite database, for the handover that began then.
     Sent {
         name: Name,
         begun: Instant,
+    },
+    /// This server's part in the sync whose order has this log index.
+    Sync {
+        index: u64,
+        progress: Progress,
     },
 }
 
@@ -95,6 +104,7 @@ pub(super) struct Features {
     pub(super) jobs: OwnJobs,
     pub(super) outbox: Outbox,
     pub(super) pages: OwnPages,
+    release: OwnRelease,
     /// Passed on to the reports unread.
     upkeep: UpkeepSeen,
 }
@@ -188,6 +198,17 @@ impl Mesh {
                 features.upkeep.rebuild = seen;
                 Reaction::BOTH
             }
+            Observation::Release(comparison) => {
+                features.release.take_comparison(now, comparison.map(|comparison| *comparison));
+                Reaction::NONE
+            }
+            Observation::Sync { index, progress } => {
+                features.release.take_progress(index, progress);
+                if features.release.is_mixed() {
+                    features.pages.suspend();
+                }
+                Reaction::BOTH
+            }
             Observation::Sent { name, begun } => {
                 self.handovers.take_sent(&name, begun);
                 Reaction::RECONSIDER
@@ -200,7 +221,7 @@ impl Mesh {
         let (context, features) = (self.context(), &self.features);
         let full_for = features.disks.full_since(&self.state).map(|since| now.since(since));
         let full_ms = full_for.map(|span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
-        let upkeep = UpkeepSeen { full_ms, ..features.upkeep.clone() };
+        let upkeep = UpkeepSeen { full_ms, release: features.release.seen(now), ..features.upkeep.clone() };
         Report {
             fenced: features.fence.uncommitted_results(),
             forwarder: self.forwarder_seen(now),
@@ -223,7 +244,7 @@ impl Mesh {
     pub(super) fn run_features(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.advance_handovers(now, out);
         // A request could write into a database whose last changes are sent.
-        let may_fetch = self.handovers.is_empty();
+        let may_fetch = self.handovers.is_empty() && !self.features.release.is_mixed();
         let (context, features) = self.context_and_features();
         database::observed::publish_peers(context, now, out);
         features.firewall.ban_attackers(context, now, out);
@@ -297,10 +318,11 @@ impl Mesh {
         }
     }
 
-    /// Whether visitors could not write here, or would miss data.
+    /// Whether visitors could not write here, would miss data, or would get a release that is being installed.
     pub(super) fn has_bad_data(&self) -> bool {
         self.features.disks.full_since(&self.state).is_some()
             || self.features.files.holds_mistake(self.context())
+            || self.features.release.is_changing()
     }
 
     pub(super) fn holds_mistake_in(&self, files: &Name) -> bool {
@@ -315,7 +337,9 @@ impl Mesh {
     /// Whether a peer's fresh report shows none of these problems.
     pub(super) fn reports_good_data(&self, now: Instant, peer: NodeId) -> bool {
         let is_good = |report: &Report| {
-            report.full_ms().is_none() && self.features.files.are_good_in(self.context(), report)
+            report.full_ms().is_none()
+                && !report.release().is_some_and(ReleaseSeen::is_changing)
+                && self.features.files.are_good_in(self.context(), report)
         };
         self.peer_table.fresh_report(now, peer).is_some_and(is_good)
     }

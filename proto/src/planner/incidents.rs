@@ -5,7 +5,7 @@ use crate::codec;
 use crate::command::Command;
 use crate::features::{
     access, backup, certificates, configuration, database, files, firewall, forwarding, integrity, locks,
-    pages, rebuild,
+    pages, rebuild, release,
 };
 use crate::id::{Name, NodeId};
 use crate::incident::{Ends, Incident, IncidentKind, Line, Lines};
@@ -36,6 +36,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(copied(state, inventory, *id));
         current.extend(certificates::planner::current(state, inventory, *id));
         current.extend(forwarding::planner::current(state, inventory, *id));
+        current.extend(release::planner::current(state, inventory, *id));
         let failing = inventory.down(*id, &state.site);
         current.extend(failing.map(|(service, why)| {
             (
@@ -217,6 +218,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Standby(node, endpoint) => {
             pages::planner::standby_ending(state, inventory, *node, endpoint)
         }
+        IncidentKind::Release(node) => release::planner::ending(state, inventory, *node),
         IncidentKind::Backup(name) => backup::planner::ending(state, inventory, name),
         IncidentKind::Files(name) => files::planner::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarding::planner::ending(state, inventory, *node),

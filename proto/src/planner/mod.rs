@@ -24,7 +24,7 @@ pub(crate) use digests::differs;
 
 use crate::command::Command;
 use crate::config::Change;
-use crate::features::{absence, configuration, database, fence, integrity, rebuild};
+use crate::features::{absence, configuration, database, fence, integrity, rebuild, release};
 use crate::inventory::Inventory;
 use crate::limits::PROPOSALS_MAX;
 use crate::state::State;
@@ -55,6 +55,7 @@ pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> 
     commands.extend(absence::planner::plan(state, inventory, unix_ms));
     commands.extend(rebuild::planner::plan(state, inventory, unix_ms));
     commands.extend(configuration::planner::plan(state, inventory));
+    commands.extend(release::planner::plan(state, inventory));
     commands.extend(incidents::plan(state, inventory, unix_ms));
     commands.extend(integrity::planner::plan(state, inventory));
     commands.truncate(PROPOSALS_MAX);

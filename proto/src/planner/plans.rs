@@ -14,6 +14,7 @@ use crate::site::EndpointSpec;
 use crate::state::State;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeSet, vec::Vec};
+use core::cmp::Reverse;
 
 /// Proposes a plan wherever one is missing, outdated, or superseded by a takeover.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
@@ -164,11 +165,18 @@ fn has_better_successor(
 ) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
     let settled = inventory.nodes.get(&next.node).is_none_or(|found| found.since >= REORDER_AFTER);
-    let fitness = |node: NodeId| inventory.is_ready(node, spec).then(|| !inventory.has_bad_pages(node, name));
+    let fitness =
+        |node: NodeId| inventory.is_ready(node, spec).then(|| Reverse(flaws(inventory, node, name)));
     settled && fitness(better.node) > fitness(next.node)
 }
 
-/// Sorts all candidates: `keep`, then ready nodes with good pages, then other ready nodes, then nodes that are up, then the rest.
+/// Whether a node has bad pages, and whether it has another release.
+fn flaws(inventory: &Inventory, node: NodeId, endpoint: &Name) -> (bool, bool) {
+    let release = inventory.live_report(node).and_then(|report| report.release());
+    (inventory.has_bad_pages(node, endpoint), release.is_some_and(|seen| seen.needs_operator()))
+}
+
+/// Sorts all candidates: `keep`, then ready nodes without [`flaws`], then other ready nodes, then nodes that are up, then the rest.
 /// Within each group by the operator's preference, then by ID.
 fn order(
     state: &State,
@@ -184,7 +192,7 @@ fn order(
     };
     nodes.sort_by_key(|node| {
         let (unready, down) = (!inventory.is_ready(*node, spec), !inventory.is_up(*node));
-        (Some(*node) != keep, down, unready, inventory.has_bad_pages(*node, name), preference(*node), *node)
+        (Some(*node) != keep, down, unready, flaws(inventory, *node, name), preference(*node), *node)
     });
     // A larger slack would make the plan invalid. A node whose gate really needs more does not use the plan.
     let most = u32::try_from(GATE_SLACK_MAX.as_ms()).unwrap_or(u32::MAX);

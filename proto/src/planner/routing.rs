@@ -57,7 +57,7 @@ fn routing_reports(inventory: &Inventory) -> impl Iterator<Item = (&Report, &Rou
 fn host(state: &State, endpoint: &Name) -> Option<String> {
     let spec = state.site.endpoints.get(endpoint)?;
     match spec.driver {
-        Driver::Vip | Driver::Exec(_) => None,
+        Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) => None,
         Driver::Dns(_) => spec.host.clone(),
         Driver::FloatingIp(_) => Some(spec.address.to_string()),
     }

@@ -31,7 +31,7 @@ use crate::features::pages::PagesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
-use crate::limits::REPORT_FRAME_BYTES_MAX;
+use crate::limits::{REPORT_FRAME_BYTES_MAX, RESTART_MS_MAX};
 use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
@@ -303,6 +303,17 @@ impl Report {
     #[must_use]
     pub fn holds(&self, endpoint: &Name) -> bool {
         self.leases.iter().any(|lease| lease.endpoint == *endpoint && lease.holding.is_some())
+    }
+
+    /// Whether it holds any lease.
+    #[must_use]
+    pub fn holds_any(&self) -> bool {
+        self.leases.iter().any(|lease| lease.holding.is_some())
+    }
+
+    /// Whether it has not heard from `node` for longer than a restart of the agent takes.
+    pub(crate) fn has_lost(&self, node: NodeId) -> bool {
+        self.reach_of(node).is_some_and(|reach| reach.heard_ms_ago >= RESTART_MS_MAX)
     }
 
     /// Whether it holds the endpoint, and its visitors get the site there. What was not checked yet does not count as working.

@@ -1,10 +1,11 @@
-//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, and pings.
+//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, and its release.
 
 use crate::codec::versions::is_default;
 pub use crate::features::configuration::ConfigurationSeen;
 pub use crate::features::rebuild::RebuildSeen;
+use crate::features::release::ReleaseSeen;
 use crate::id::{Name, NodeId};
-use alloc::{collections::BTreeMap, string::String};
+use alloc::{boxed::Box, collections::BTreeMap, string::String};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,4 +20,6 @@ pub struct UpkeepSeen {
     /// On the server that pings the outside monitors: why the last ping of each has failed, if it has.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pings: BTreeMap<Name, Option<String>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub release: Option<Box<ReleaseSeen>>,
 }

@@ -1,6 +1,6 @@
 //! Further names of an endpoint. They share its ports, its lease and its holder.
 
-use super::{Driver, EndpointSpec, Site, check_dns};
+use super::{EndpointSpec, Site, check_dns};
 use crate::dns::Dns;
 use crate::service::is_host;
 use alloc::{collections::BTreeSet, format, string::String};
@@ -53,7 +53,7 @@ pub(super) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
                 complain(format!("{host} is named twice in the site"));
             }
             match dns {
-                Some(_) if matches!(spec.driver, Driver::Vip | Driver::Exec(_)) => {
+                Some(_) if !spec.driver.is_routed() => {
                     complain(format!("{host} needs no `dns`, because the endpoint's address never changes"));
                 }
                 Some(_) if spec.domain().is_none() => {

@@ -6,6 +6,7 @@
 pub mod aliases;
 pub mod bans;
 pub mod dns;
+mod driver;
 pub mod floating_ip;
 pub mod guard;
 pub mod health;
@@ -15,6 +16,7 @@ mod reload;
 pub mod values;
 mod watch;
 
+pub use driver::Driver;
 pub use holding::HoldingText;
 pub use ports::Ports;
 pub use reload::Reload;
@@ -38,8 +40,8 @@ use crate::features::notify::heartbeat::Heartbeat;
 use crate::features::notify::spec::Channel;
 use crate::features::pages::spec::PagesSpec;
 use crate::features::rebuild::spec::RebuildPolicy;
+use crate::features::release::spec::ReleaseSpec;
 use crate::features::status_page::spec::StatusPageSpec;
-use crate::floating_ip::FloatingIp;
 use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
@@ -95,6 +97,8 @@ pub struct Site {
     pub pages: BTreeMap<Name, PagesSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub heartbeats: BTreeMap<Name, Heartbeat>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub release: Option<Box<ReleaseSpec>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -107,7 +111,7 @@ pub const TLS_PORTS: [u16; 2] = [443, 8443];
 /// One public address of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointSpec {
-    /// The public address; [`dns::placeholder_address`] for a DNS endpoint.
+    /// The public address; [`dns::placeholder_address`] for a DNS endpoint or a tunnel.
     pub address: IpAddr,
     /// The ports that visitors use; the holding page answers on them. Port 443 cannot be answered
     /// without the site's certificate and stays closed instead.
@@ -129,33 +133,6 @@ pub struct EndpointSpec {
     /// Its names besides `host`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub aliases: Vec<Alias>,
-}
-
-/// How an endpoint is moved.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Driver {
-    /// An address on the uplink, announced by ARP or neighbour advertisement.
-    Vip,
-    /// A command that the operator supplies: `COMMAND… claim|release ENDPOINT ADDRESS EPOCH`.
-    ///
-    /// The next holder's `claim` does not wait for a `release`. The command must be idempotent, and its
-    /// provider must refuse an epoch (`PLAN.RANK`, two numbers) lower than one that it has seen.
-    Exec(Vec<String>),
-    /// The records of its [`EndpointSpec::host`] at a DNS service; visitors come to the holder's own address.
-    Dns(Dns),
-    /// A provider routes the address to the holder.
-    FloatingIp(FloatingIp),
-}
-
-impl Driver {
-    /// Whether the holder keeps the endpoint when its driver changes to `next`.
-    #[must_use]
-    pub fn keeps_holder_with(&self, next: &Self) -> bool {
-        match (self, next) {
-            (Self::Dns(_), Self::Dns(_)) => true,
-            (Self::Vip | Self::Exec(_) | Self::Dns(_) | Self::FloatingIp(_), _) => self == next,
-        }
-    }
 }
 
 /// The membership policy: the changes that may happen without an operator. Signed as part of the site.
@@ -258,6 +235,7 @@ impl Site {
         features::pages::spec::check(self, &mut report_error);
         features::notify::heartbeat::check(self, &mut report_error);
         features::jobs::spec::check(self, &mut report_error);
+        features::release::check::check(self, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(features::notify::spec::check(&self.notify));
@@ -309,7 +287,7 @@ impl Site {
         let mut owners: BTreeMap<IpAddr, &Name> = BTreeMap::new();
         for (name, endpoint) in &self.endpoints {
             let Some(first) = owners.insert(endpoint.address, name) else { continue };
-            if let (Driver::Dns(_), Some(host)) = (&endpoint.driver, &endpoint.host) {
+            if let (Driver::Dns(_) | Driver::Tunnel(_), Some(host)) = (&endpoint.driver, &endpoint.host) {
                 report_error(
                     format!("endpoint.{name}.host"),
                     format!("{host} belongs to endpoint {first} already; give that one all the ports"),
@@ -369,7 +347,7 @@ impl EndpointSpec {
     #[must_use]
     pub fn domain(&self) -> Option<(&Dns, &str)> {
         let dns = match &self.driver {
-            Driver::Vip | Driver::Exec(_) => None,
+            Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) => None,
             Driver::Dns(dns) => Some(dns),
             Driver::FloatingIp(floating) => floating.dns.as_ref(),
         };
@@ -385,7 +363,7 @@ impl EndpointSpec {
     #[must_use]
     pub fn arrives_at_servers(&self) -> bool {
         match &self.driver {
-            Driver::Vip | Driver::Exec(_) => false,
+            Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) => false,
             Driver::Dns(_) => true,
             Driver::FloatingIp(floating) => floating.is_translated() || floating.dns.is_some(),
         }
@@ -409,7 +387,7 @@ impl EndpointSpec {
             report_error("lease", format!("{} ms; choose between {least} ms and {most} ms", self.lease_ms));
         }
         match &self.driver {
-            Driver::Vip => {}
+            Driver::Vip | Driver::Tunnel(_) => {}
             Driver::Dns(dns) => self.check_dns(dns, report_error),
             Driver::FloatingIp(floating) => {
                 check_token_file("floating-ip", &floating.token_file, report_error);

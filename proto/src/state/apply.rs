@@ -65,6 +65,7 @@ impl State {
             Command::EndAbsence { reports, unix_ms } => self.end_absence(index, &reports, unix_ms),
             Command::Rebuild { old, reports, unix_ms } => self.advance_rebuild(index, old, &reports, unix_ms),
             Command::Rollout { name, reports } => self.advance_rollout(name, &reports),
+            Command::Sync { reports } => self.advance_sync(index, &reports),
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),

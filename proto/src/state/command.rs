@@ -150,6 +150,11 @@ pub enum Command {
         /// Of the servers that are up.
         reports: Vec<Signed<Report>>,
     },
+    /// Ends the turn of one server in a sync.
+    Sync {
+        /// Of the servers that are up.
+        reports: Vec<Signed<Report>>,
+    },
 }
 
 /// Why a plan may replace its parent.

@@ -240,4 +240,10 @@ incident_kinds! {
         meaning: "a [page](pages.md) fails on a standby, or differs from the holder's. That server takes over last",
         remedy: "give it the holder's code and configuration. If the difference is intended, see `ignore` in [`[pages]`](site-toml.md#pagesendpoint)",
     }
+    Release(node: NodeId) = "release" {
+        title: "the release of {node} needs attention",
+        urgency: Normal, lines: First, ends: WithNode,
+        meaning: "a server has another [release](releases.md) than the holder, or cannot list its own",
+        remedy: "`stead sync` shows the differences, and copies if you agree. If you did not change the holder's files, inspect it first",
+    }
 }

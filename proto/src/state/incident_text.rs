@@ -319,6 +319,11 @@ sentences! {
         PageProblem { node: String, what: String } = "on {node}, {what}";
         PagesWork { node: String } = "the pages work on {node}";
         PagesUnchecked = "these pages are no longer checked";
+
+        // Releases.
+        ReleaseProblem { node: String, what: String } = "{node} {what}";
+        ReleaseSame { node: String } = "{node} has the site's release";
+        ReleaseUnchecked = "this release is no longer checked";
     }
 }
 

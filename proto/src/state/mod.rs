@@ -49,6 +49,7 @@ use crate::features::firewall::FirewallTrial;
 use crate::features::integrity::comparison::Baselines;
 use crate::features::notify::Marks;
 use crate::features::rebuild::Rebuild;
+use crate::features::release::Releases;
 use crate::genesis::Genesis;
 use crate::id::{ClusterId, Name, NodeId, PublicKey};
 use crate::incident::Incidents;
@@ -131,6 +132,8 @@ pub struct State {
     /// The last request for each directory and SQLite database.
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: BTreeMap<Name, FilesRequest>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub releases: Releases,
 }
 
 /// One version of the site.
@@ -188,6 +191,7 @@ impl State {
             rebuilds: Vec::new(),
             rollouts: BTreeMap::new(),
             files: BTreeMap::new(),
+            releases: Releases::default(),
         }
     }
 

@@ -104,6 +104,8 @@ pub enum Act {
     Away(Option<u64>),
     /// Decide about a held change of a directory or SQLite database, or restore an earlier state.
     Files { name: Name, order: FilesOrder },
+    /// Bring the release of one server to the others, if it still has this fingerprint.
+    Sync { from: NodeId, fingerprint: Digest },
 }
 
 /// The steps of a drill.
@@ -146,6 +148,7 @@ impl Act {
             | Self::AnnounceChanges { .. }
             | Self::Away(_)
             | Self::Files { .. }
+            | Self::Sync { .. }
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -181,6 +184,7 @@ impl Act {
             Self::Files { order: FilesOrder::Accept(_), .. } => "files-accept",
             Self::Files { order: FilesOrder::Reject, .. } => "files-reject",
             Self::Files { order: FilesOrder::Restore(_), .. } => "files-restore",
+            Self::Sync { .. } => "sync",
         }
     }
 }

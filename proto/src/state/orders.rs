@@ -98,6 +98,7 @@ impl State {
                 self.request_backup(backup, BackupRequest { index, prove })?
             }
             Act::Files { name, order } => self.request_files(name, FilesRequest { index, unix_ms, order })?,
+            Act::Sync { from, fingerprint } => self.begin_sync(index, from, fingerprint)?,
             Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
             Act::AcceptFiles { node, updates } => {
                 self.accept_files(index, node, updates, &operator, unix_ms)?
@@ -154,6 +155,7 @@ impl State {
         }
         self.confirm_firewall(&site)?;
         self.adapt_baselines(index, &site);
+        self.adapt_releases(&site);
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.files.retain(|name, _| site.files.contains_key(name));

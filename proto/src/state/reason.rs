@@ -244,6 +244,9 @@ sentences! {
 
         // Files.
         NoSuchFiles { name: Name } = "the site shares no directory or SQLite database {name}: `stead status` shows all";
+
+        // Releases.
+        NoRelease { node: String } = "the site has no [release], or {node} is not one of its servers";
     }
 }
 

@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 89] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 90] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -114,10 +114,11 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 89] {
         AbsenceTooLong;
         NotDue;
         NoSuchFiles { name: name("main") };
+        NoRelease { node: text() };
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 142] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 145] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -261,6 +262,9 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 142] {
         PageProblem { node: text(), what: text() };
         PagesWork { node: text() };
         PagesUnchecked;
+        ReleaseProblem { node: text(), what: text() };
+        ReleaseSame { node: text() };
+        ReleaseUnchecked;
     )
 }
 

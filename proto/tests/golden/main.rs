@@ -28,6 +28,7 @@ mod messages;
 mod notify;
 mod pages;
 mod parts;
+mod release;
 mod releases;
 mod reports;
 mod sample;
@@ -67,6 +68,7 @@ pub(crate) fn all() -> Samples {
     pages::add(&mut samples);
     aliases::add(&mut samples);
     jobs::add(&mut samples);
+    release::add(&mut samples);
     samples
 }
 

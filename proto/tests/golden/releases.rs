@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 15] = [
+const UNREACHED: [(&str, &str); 16] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -36,10 +36,11 @@ const UNREACHED: [(&str, &str); 15] = [
     ("AbsenceTooLong", "absences came later than the sample"),
     ("NotDue", "absences came later than the sample"),
     ("NoSuchFiles", "directories came later than the sample"),
+    ("NoRelease", "releases came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 111] = [
+const PROPOSED: [&str; 114] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -151,6 +152,9 @@ const PROPOSED: [&str; 111] = [
     "PageProblem",
     "PagesWork",
     "PagesUnchecked",
+    "ReleaseProblem",
+    "ReleaseSame",
+    "ReleaseUnchecked",
 ];
 
 /// One command and the state that it is applied to.

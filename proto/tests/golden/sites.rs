@@ -40,12 +40,13 @@ fn restarts() -> [(&'static str, RestartHow); 2] {
     )
 }
 
-fn drivers() -> [(&'static str, Driver); 4] {
+fn drivers() -> [(&'static str, Driver); 5] {
     every!(Driver:
         Vip;
         Exec(vec!["/usr/local/bin/move".into(), "dns".into()]);
         Dns(by_name());
         FloatingIp(floating_ip());
+        Tunnel(name("out"));
     )
 }
 
@@ -170,6 +171,7 @@ pub(crate) fn site() -> Site {
         abuse: None,
         pages: Default::default(),
         heartbeats: Default::default(),
+        release: None,
     }
 }
 

@@ -73,6 +73,7 @@ fn state() -> State {
         absence: None,
         rebuilds: Vec::new(),
         rollouts: BTreeMap::new(),
+        releases: Default::default(),
         files: BTreeMap::new(),
     }
 }
@@ -197,12 +198,13 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 13] {
+fn requests() -> [(&'static str, Request); 14] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
-        Survey(stead_proto::features::database::spec::Installation::Container("db".into())); Inspect; Forecast; Secrets;)
+        Survey(stead_proto::features::database::spec::Installation::Container("db".into())); Inspect; Forecast; Secrets;
+        Release(NodeId(300));)
 }
 
-fn answers() -> [(&'static str, Answer); 13] {
+fn answers() -> [(&'static str, Answer); 14] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -217,6 +219,7 @@ fn answers() -> [(&'static str, Answer); 13] {
         Inspection(crate::hosts::inspection().into());
         Forecast(crate::upkeep::forecast().into());
         Secrets([("a".into(), stead_proto::features::notify::Secret::Here("b".into()))].into());
+        Release(crate::release::comparison().into());
     )
 }
 

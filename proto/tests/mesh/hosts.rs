@@ -136,7 +136,7 @@ fn only_the_rules_on_trial_can_be_applied_and_any_can_be_removed() {
 }
 
 /// Lets a node find a hundred ordinary files and these, and follows the baseline for five seconds.
-fn scan(world: &mut World, node: NodeId, names: &[&str]) {
+pub(crate) fn scan(world: &mut World, node: NodeId, names: &[&str]) {
     let all = (0..100).map(|number| format!("/etc/{number}")).chain(names.iter().map(ToString::to_string));
     let found = |name: String| {
         let found = Found { item: item(), unix_ms: 1, grants_access: name == KEY, is_packaged: false };

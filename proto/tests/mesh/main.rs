@@ -34,6 +34,7 @@ mod pages;
 mod probation;
 mod rebuilds;
 mod recovery;
+mod releases;
 mod restart;
 mod rollouts;
 mod roster;

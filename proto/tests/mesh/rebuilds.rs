@@ -2,12 +2,14 @@
 
 use crate::external_checks::told;
 use crate::hosts::{state, unix_ms};
+use crate::releases;
 use crate::world::{World, key, member, settled};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::features::database::Record;
 use stead_proto::features::rebuild::spec::{RebuildPolicy, ServerSource};
 use stead_proto::features::rebuild::{RebuildSeen, RebuildStage};
+use stead_proto::features::release::{Duty, Ending, Progress};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{BOOT_MS_MAX, COMMAND_FRAME_BYTES_MAX, DAY_MS};
@@ -73,7 +75,10 @@ fn progress(world: &mut World, node: NodeId, is_done: bool) {
 
 /// The old server is lost, and the machine for the new one boots.
 fn booting() -> World {
-    let mut world = prepared();
+    boot_replacement(prepared())
+}
+
+fn boot_replacement(mut world: World) -> World {
     leave(&mut world, 21 * DAY_MS);
     world.crash(OLD);
     world.run_ms(AFTER_MS - 5_000);
@@ -151,6 +156,27 @@ fn a_lost_server_is_replaced_and_the_new_one_may_serve_only_when_it_has_everythi
         "{:?}",
         world.explain()
     );
+}
+
+#[test]
+fn a_new_server_may_serve_only_when_the_approved_release_works_on_it() {
+    let mut world = prepared();
+    releases::add_release(&mut world);
+    releases::begin(&mut world, BUILDER, 1);
+    for _ in 0..2 {
+        releases::end_turn(&mut world, Ending::Same);
+    }
+    let mut world = boot_replacement(world);
+    assert!(join(&mut world, OLD));
+    world.nodes.remove(&OLD);
+    world.join(NEW, Some(Seed::of(&state(&world), 1)));
+    world.run_ms(30_000);
+    progress(&mut world, NEW, true);
+    assert_eq!(state(&world).release_duty(NEW), state(&world).releases.approved.map(Duty::Equip));
+    releases::tell(&mut world, NEW, Progress::Ended(Ending::Failed("apt fails".into())));
+    assert!(last_line(&world).contains("the release") && told(&world, &IncidentKind::Release(NEW)).is_some());
+    releases::tell(&mut world, NEW, Progress::Ended(Ending::Untested));
+    assert_eq!((stage(&world), state(&world).release_duty(NEW)), (Some(RebuildStage::Done(NEW)), None));
 }
 
 #[test]

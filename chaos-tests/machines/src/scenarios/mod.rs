@@ -8,9 +8,11 @@ mod mistakes;
 mod outages;
 mod readme;
 mod recovery;
+mod release;
 mod sqlite;
 mod standby;
 mod stock_kernel;
+mod tunnel;
 
 use crate::image::{Debian, Image, SERVER};
 use crate::laptop;
@@ -166,6 +168,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         WITH_SHOP,
         outages::raise_alarms,
     ),
+    on_trixie("tunnel", "Only the holder runs the connector of a tunnel", WITH_SHOP, tunnel::play),
     on_trixie("domains", "Two sites in two zones move together", WITH_SHOP, domains::play),
     on_trixie(
         "jobs",
@@ -178,6 +181,24 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "50 moves of a site with four SQLite databases lose no row",
         WITH_SHOP,
         sqlite::play,
+    ),
+    on_trixie(
+        "sync",
+        "Releases reach the standby whole or not at all, and only on an order",
+        &[laptop::IMAGE, jobs::SITE.image, SERVER],
+        release::sync,
+    ),
+    on_trixie(
+        "large-release",
+        "A sync of 100,000 files and 2 GB, whose source loses power",
+        WITH_SHOP,
+        release::sync_large,
+    ),
+    on_trixie(
+        "rebuilt-server",
+        "A rebuilt server gets the approved release, and serves it",
+        WITH_SHOP,
+        release::rebuild,
     ),
     Scenario {
         name: "late-token",

@@ -17,6 +17,12 @@ const ORDINARY_LIFE: Duration = Duration::from_secs(30 * 60);
 const BACKUPS: &str =
     "[backup.main]\nto = ['web2']\nprove.database = 'wordpress'\n\n[backup.uploads]\nto = ['web2']\n";
 
+const RELEASE: &str = "[release]
+paths = ['/usr/share/wordpress', '/var/lib/wordpress', '/etc/wordpress', '/etc/php', '/etc/nginx']
+packages = ['nginx', 'php-fpm', 'php-mysql', 'wordpress']
+units = ['nginx', 'php8.4-fpm']
+";
+
 /// Certificates that a standby could have by mistake.
 const CERTIFICATES: &str = "cd ca
     key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org -addext basicConstraints=CA:FALSE)
@@ -38,8 +44,8 @@ struct Fault {
     cause: &'static str,
     /// What `stead away` must say.
     words: &'static str,
-    /// Does what it advises.
-    repair: &'static str,
+    /// Does what it advises; `None` if that is `stead sync`.
+    repair: Option<&'static str>,
 }
 
 const FAULTS: [Fault; 12] = [
@@ -47,67 +53,67 @@ const FAULTS: [Fault; 12] = [
         name: "no site",
         cause: "mv $SITE /root/site; ln -s ../sites-available/default /etc/nginx/sites-enabled/; systemctl restart nginx",
         words: "https://www.example.org/ refuses connections",
-        repair: "rm /etc/nginx/sites-enabled/default; mv /root/site $SITE; systemctl restart nginx",
+        repair: None,
     },
     Fault {
         name: "the web server's welcome page",
         cause: "edit_nginx 's#root /usr/share/wordpress#root /var/www/html#; s#index index.php#index index.nginx-debian.html#'",
         words: "has the title \"Welcome to nginx!\" instead of \"Blog\"",
-        repair: "edit_nginx 's#root /var/www/html#root /usr/share/wordpress#; s#index index.nginx-debian.html#index index.php#'",
+        repair: None,
     },
     Fault {
         name: "another site's certificate",
         cause: "edit_nginx 's#/etc/ssl/www#/etc/ssl/ca#'",
         words: "has a certificate for another name",
-        repair: "edit_nginx 's#/etc/ssl/ca#/etc/ssl/www#'",
+        repair: None,
     },
     Fault {
         name: "a self-signed certificate",
         cause: "edit_nginx 's#/etc/ssl/www#/etc/ssl/own#'",
         words: "has a certificate that is self-signed",
-        repair: "edit_nginx 's#/etc/ssl/own#/etc/ssl/www#'",
+        repair: None,
     },
     Fault {
         name: "an expired certificate",
         cause: "edit_nginx 's#/etc/ssl/www#/etc/ssl/old#'",
         words: "has an expired certificate",
-        repair: "edit_nginx 's#/etc/ssl/old#/etc/ssl/www#'",
+        repair: None,
     },
     Fault {
         name: "a wrong database password",
         cause: "sed -i \"s/'blog'/'wrong'/\" $CONFIG",
         words: "answers with status 500",
-        repair: "sed -i \"s/'wrong'/'blog'/\" $CONFIG",
+        repair: None,
     },
     Fault {
         name: "a missing PHP module",
         cause: "phpdismod mysqli; restart_php",
         words: "answers with status 500",
-        repair: "phpenmod mysqli; restart_php",
+        repair: None,
     },
     Fault {
         name: "no PHP",
         cause: "systemctl stop 'php*-fpm.service'",
         words: "answers with status 502",
-        repair: "restart_php",
+        repair: Some("restart_php"),
     },
     Fault {
         name: "PHP that is sent instead of run",
         cause: "edit_nginx 's#location ~ ..php#&-not#'",
         words: "has the type \"application/octet-stream\" instead of \"text/html\"",
-        repair: "edit_nginx 's#php-not#php#'",
+        repair: None,
     },
     Fault {
         name: "a missing theme",
         cause: "mv $CONTENT/themes /root/; mkdir $CONTENT/themes; mv /usr/share/wordpress/wp-content/themes /root/shipped; restart_php",
         words: "is an empty page",
-        repair: "rmdir $CONTENT/themes; mv /root/themes $CONTENT/; mv /root/shipped /usr/share/wordpress/wp-content/themes; restart_php",
+        repair: None,
     },
     Fault {
         name: "old code that shows",
         cause: "echo '<?php add_filter(\"pre_get_document_title\", fn() => \"Coming soon\");' > $CONTENT/mu-plugins/soon.php",
         words: "has the title \"Coming soon\" instead of \"Blog\"",
-        repair: "rm $CONTENT/mu-plugins/soon.php",
+        repair: None,
     },
     Fault {
         name: "a firewall",
@@ -115,7 +121,7 @@ const FAULTS: [Fault; 12] = [
             "nft 'add table inet own; add chain inet own early { type filter hook prerouting priority -400; }
             add rule inet own early iif eth0 tcp dport 443 drop'",
         words: "cannot be reached from outside",
-        repair: "nft delete table inet own",
+        repair: Some("nft delete table inet own"),
     },
 ];
 
@@ -133,7 +139,10 @@ pub(super) fn break_standbys(world: &mut World) -> anyhow::Result<()> {
         })?;
         println!("{name}: no after {} s\n{said}", begun.elapsed().as_secs());
         ensure!(laptop.shell.run("stead drill www").is_err(), "a drill has passed with {name}");
-        web2.run(&[FUNCTIONS, repair].concat())?;
+        match repair {
+            Some(repair) => web2.run(&[FUNCTIONS, repair].concat())?,
+            None => laptop.enter("stead sync")?,
+        };
         laptop.wait_for(AWAY)?;
     }
     visitor.check_undisturbed("while the standby was broken", "web1")
@@ -187,6 +196,7 @@ fn ready_to_leave(
     );
     protect_data(world, &laptop, site)?;
     laptop.extend_site(BACKUPS)?;
+    laptop.extend_site(RELEASE)?;
     laptop.enter("stead apply site.toml")?;
     for backup in ["main", "uploads"] {
         laptop.enter(&format!("stead backup run {backup} --prove"))?;

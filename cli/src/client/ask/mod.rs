@@ -147,6 +147,7 @@ async fn one(
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
+            | Answer::Release(_)
             | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
@@ -257,6 +258,7 @@ mod tests {
             | Request::Inspect
             | Request::Forecast
             | Request::Secrets
+            | Request::Release(_)
             | Request::Remains
             | Request::Recover(_) => {
                 panic!("unexpected request")

@@ -8,6 +8,7 @@ use stead_node::rdap;
 use stead_node::rdap::Registration;
 use stead_proto::admin::Status;
 use stead_proto::features::absence::forecast::Forecast;
+use stead_proto::features::release::Comparison;
 use stead_proto::id::NodeId;
 use stead_proto::limits::DAY_MS;
 use stead_proto::report::inspection::Inspection;
@@ -41,6 +42,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) state: &'a State,
     pub(crate) forecasts: BTreeMap<NodeId, Forecast>,
     pub(crate) inspections: BTreeMap<NodeId, Inspection>,
+    /// Of each server's release with the holder's.
+    pub(crate) comparisons: BTreeMap<NodeId, Comparison>,
     /// By host name.
     pub(crate) registrations: BTreeMap<String, Result<Registration, rdap::Error>>,
     pub(crate) now_unix_ms: u64,

@@ -14,7 +14,7 @@ use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::ask::ask_each;
 use crate::exit::{Exit, Failure};
-use crate::features::pages;
+use crate::features::{pages, release};
 use crate::json::Document;
 use crate::progress;
 use crate::render::{Paint, tone};
@@ -100,6 +100,9 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
     if args.time.is_some() {
         pages::wait_until_checked(session).await;
     }
+    // The servers' reports, which are read next, then have these results too.
+    let comparisons =
+        if args.time.is_some() { release::compare_with_holder(session).await } else { BTreeMap::new() };
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
@@ -127,6 +130,7 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
         state,
         forecasts: forecasts.into_iter().filter_map(forecast).collect(),
         inspections,
+        comparisons,
         registrations,
         now_unix_ms: now_unix_ms(),
         until,

@@ -2,7 +2,7 @@
 
 use super::facts::{APPLY, Facts, Finding};
 use crate::commands::drill::has_worked;
-use crate::features::{absence, access, backup, fence, firewall, notify, pages, rebuild};
+use crate::features::{absence, access, backup, fence, firewall, notify, pages, rebuild, release};
 use crate::view;
 use crate::words::day;
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let checks = [
         current,
         pages::away::findings,
+        release::away::findings,
         servers,
         failover,
         absence::away::findings,

@@ -35,6 +35,7 @@ fn with_everything_due_in(days: u64) -> Away {
     judge(&Facts {
         agreement: &agreement,
         state: agreement.state().unwrap(),
+        comparisons: [].into(),
         forecasts: [
             (NodeId(1), Forecast::default()),
             (NodeId(2), forecast),

@@ -99,6 +99,7 @@ pub(super) async fn begin(
         if failing == FailingChecks::Refuse {
             wait_for_checks(session, &file.site, serving).await?;
         }
+        let serving = &with_tunnels(session, &file.site, serving).await;
         drain_all_but(session, &serving.values().flatten().collect()).await?;
         let site = with_endpoints(&file.site, serving);
         apply(session, site.clone(), interim_text(CHOOSING_HOLDERS, &site)).await?;
@@ -131,6 +132,14 @@ pub(super) async fn finish(session: &Session, file: &SiteFile, yes: bool) -> Res
     Ok(())
 }
 
+/// A tunnel has no address that shows its server. That is the one whose connector runs.
+async fn with_tunnels(session: &Session, site: &Site, serving: &Serving) -> Serving {
+    let (answers, mut serving) = (session.ask().await, serving.clone());
+    let tunnels = site.endpoints.iter().filter(|(_, spec)| spec.connector().is_some());
+    serving.extend(tunnels.map(|(name, spec)| (name.clone(), ready_servers(&Agreement::of(&answers), spec))));
+    serving
+}
+
 /// The checks are those of the genesis, because a changed service loses its verdict for a moment.
 fn with_endpoints(site: &Site, serving: &Serving) -> Site {
     let mut endpoints = site.endpoints.clone();
@@ -139,7 +148,11 @@ fn with_endpoints(site: &Site, serving: &Serving) -> Site {
             spec.prefer = servers.iter().cloned().collect();
         }
     }
-    Site { endpoints, ..without_effects(site) }
+    let mut interim = Site { endpoints, ..without_effects(site) };
+    // Without its job, a tunnel would be no endpoint.
+    let is_connector = |name: &Name| site.endpoints.values().any(|spec| spec.connector() == Some(name));
+    interim.services.extend(site.services.clone().into_iter().filter(|(name, _)| is_connector(name)));
+    interim
 }
 
 /// Drains the servers that are not among `kept`, and undrains the others. An empty `kept` drains none.

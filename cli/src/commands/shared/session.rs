@@ -261,6 +261,13 @@ pub(crate) fn on_runtime(
     ended
 }
 
+/// Runs work that needs no mesh.
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, impl ToString>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(error.to_string()))?;
+    runtime.block_on(work).map_err(|error| Failure::Failed(error.to_string()))
+}
+
 /// Completes on Ctrl-C, unless the command handles signals itself.
 async fn ctrl_c(session: &Session) {
     let _ = tokio::signal::ctrl_c().await;

@@ -9,7 +9,6 @@ use stead_proto::features::database::Stage;
 use stead_proto::id::Name;
 use stead_proto::roster::Member;
 use stead_proto::routing::Progress;
-use stead_proto::site::Driver;
 use stead_proto::state::State;
 
 /// Fails unless the server could take over everything now.
@@ -53,7 +52,7 @@ pub(super) fn lacks(agreement: &Agreement<'_>, kept: &Member) -> Option<String> 
         return Some(format!("{server} does not answer"));
     };
     let endpoints = state.site.endpoints.iter().filter(|(name, spec)| {
-        let is_routed = matches!(spec.driver, Driver::Vip | Driver::Exec(_))
+        let is_routed = !spec.driver.is_routed()
             || report
                 .routing
                 .iter()

@@ -1,5 +1,6 @@
 //! `stead if-holder`, and `stead guard-jobs`, which the agent starts.
 
+use crate::commands::shared::session::block_on;
 use crate::exit::{Exit, Failure};
 use clap::Args;
 use std::ffi::OsString;
@@ -68,10 +69,4 @@ pub(crate) fn if_holder(args: &IfHolderArgs) -> Result<Exit, Failure> {
 
 pub(crate) fn guard_jobs(GuardJobsArgs { directory, stop }: &GuardJobsArgs) -> Result<Exit, Failure> {
     if *stop { block_on(guard::stop(directory)) } else { block_on(guard::run(directory)) }.map(|()| Exit::Ok)
-}
-
-fn block_on<T>(work: impl Future<Output = Result<T, impl ToString>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(error.to_string()))?;
-    runtime.block_on(work).map_err(|error| Failure::Failed(error.to_string()))
 }

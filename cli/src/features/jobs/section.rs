@@ -100,4 +100,16 @@ mod tests {
         let problems = SiteFile::parse("site.toml", &text).unwrap_err();
         insta::assert_snapshot!(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
     }
+
+    #[test]
+    fn a_tunnel_needs_a_name_and_a_connector_that_runs_only_on_the_holder() {
+        let text = "[service.out]\nrun = 'holder'\nunit = 'cloudflared'\n[endpoint.www]\nhost = 'example.org'\nports = [80]\ntunnel = 'out'\n";
+        let site = SiteFile::parse("site.toml", text).unwrap().site;
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+        let endpoint = site.endpoints.values().next().unwrap();
+        assert_eq!((endpoint.services.len(), site.is_cold(endpoint)), (1, false));
+        let wrong = "[service.out]\ncheck = { tcp = 2000 }\n[endpoint.www]\naddress = '192.0.2.1'\nports = [80]\ntunnel = 'out'\nexec = ['/a']\n";
+        let problems = SiteFile::parse("site.toml", wrong).unwrap_err();
+        insta::assert_snapshot!(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    }
 }

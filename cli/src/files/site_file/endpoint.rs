@@ -25,9 +25,17 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     let floating = table.get("floating-ip").map(|value| value.table().map(|table| floating_ip(&table)));
     let forward = forwarding::section::read(&table, dns.is_some() && floating.is_none());
     let driver = driver(&table, dns.is_some() || floating.is_some());
+    let has_tunnel = table.get("tunnel").is_some();
     let address = match &dns {
         _ if floating.is_some() => {
             table.require("address", "\"203.0.113.10\"").and_then(|value| address_of(&value))
+        }
+        None if has_tunnel => {
+            table
+                .get("address")
+                .iter()
+                .for_each(|value| value.complain("a tunnel has no address; remove this key"));
+            host.as_deref().map(stead_proto::dns::placeholder_address)
         }
         None => table.require("address", "\"192.0.2.10\"").and_then(|value| address_of(&value)),
         Some(_) => {
@@ -47,6 +55,10 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         (None, Some(dns)) => Some(Driver::Dns(dns)),
         (None, None) => driver,
     };
+    let mut services = BTreeSet::from_iter(services.unwrap_or_default());
+    if let Some(Driver::Tunnel(connector)) = &driver {
+        services.insert(connector.clone());
+    }
     // An invalid `dns` is reported already.
     let forward = forward.filter(|_| driver.is_some());
     let lease_ms = lease(&table);
@@ -56,7 +68,7 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         address: address.unwrap_or_else(|| placeholder_address(place)),
         ports: ports.unwrap_or_else(|| vec![80]),
         host,
-        services: services.map(BTreeSet::from_iter).unwrap_or_default(),
+        services,
         driver: driver.unwrap_or(Driver::Vip),
         lease_ms,
         prefer: prefer.unwrap_or_default(),
@@ -144,7 +156,7 @@ fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
     let named = table.get("driver").and_then(|value| Some((value.text()?, value)));
     let command = table.get("exec").and_then(|value| value.texts("[\"/usr/local/bin/move\"]"));
     if is_routed {
-        for key in ["driver", "exec"] {
+        for key in ["driver", "exec", "tunnel"] {
             if let Some(value) = table.get(key) {
                 value.complain(
                     "cannot be combined with `dns` or `floating-ip`; keep only one way to move the endpoint",
@@ -152,6 +164,14 @@ fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
             }
         }
         return None;
+    }
+    if let Some(value) = table.get("tunnel") {
+        if named.is_some() || command.is_some() {
+            value.complain(
+                "cannot be combined with `driver` or `exec`; keep only one way to move the endpoint",
+            );
+        }
+        return value.parse("name", "\"connector\"").map(Driver::Tunnel);
     }
     match (named, command) {
         (None, None) | (Some(("vip", _)), None) => Some(Driver::Vip),
@@ -200,7 +220,7 @@ fn profile(value: &Value<'_>) -> Option<u32> {
 
 pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
     let mut lines = Lines::under(&format!("[endpoint.{}]", key(name)));
-    if !matches!(spec.driver, Driver::Dns(_)) {
+    if !matches!(spec.driver, Driver::Dns(_) | Driver::Tunnel(_)) {
         lines.set("address", quoted(&spec.address.to_string()));
     }
     let ports: Vec<String> = spec.ports.iter().map(u16::to_string).collect();
@@ -215,6 +235,7 @@ pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
     match &spec.driver {
         Driver::Vip => lines.set("driver", quoted("vip")),
         Driver::Exec(command) => lines.set("exec", list(command)),
+        Driver::Tunnel(connector) => lines.set("tunnel", quoted(connector.as_str())),
         Driver::FloatingIp(FloatingIp { service, token_file, server, dns: name, region }) => {
             lines.set(
                 "floating-ip",

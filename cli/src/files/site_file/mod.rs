@@ -20,7 +20,7 @@ pub use write::write;
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use crate::features::{
     abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
-    rebuild, status_page,
+    rebuild, release, status_page,
 };
 use std::path::Path;
 use stead_proto::codec::versions::MeshVersion;
@@ -123,6 +123,9 @@ impl SiteFile {
                 Some(spec) => drop(site.configuration.insert(name, spec)),
                 None => site.files.extend(files::section::read(&table, &site).map(|spec| (name, spec))),
             }
+        }
+        if let Some(table) = root.get("release").and_then(|value| value.table()) {
+            site.release = Some(Box::new(release::section::read(&table)));
         }
         if let Some(table) = root.get("rebuild").and_then(|value| value.table()) {
             site.rebuild = rebuild::section::read(&table).map(Box::new);

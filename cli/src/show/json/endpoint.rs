@@ -11,7 +11,7 @@ pub struct Endpoint {
     pub address: String,
     /// The ports that visitors use.
     pub ports: Vec<u16>,
-    /// `vip`, `exec`, `dns` or `floating-ip`.
+    /// `vip`, `exec`, `dns`, `floating-ip` or `tunnel`.
     pub driver: &'static str,
     /// The services that have to be healthy on its holder.
     pub services: Vec<String>,

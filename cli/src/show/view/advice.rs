@@ -2,7 +2,7 @@
 
 use super::unfinished;
 use crate::agreement::Agreement;
-use crate::features::{notify, pages};
+use crate::features::{notify, pages, release};
 use crate::json::{Endpoint, Health, Incident, IsolatedNode, Mesh, Node, Service};
 use crate::words::{list, span};
 
@@ -51,6 +51,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
     wrong.extend(unfinished::interim_site(agreement));
     wrong.extend(mesh.services.iter().filter_map(failing));
     wrong.extend(pages::view::problems(agreement));
+    wrong.extend(release::view::problems(agreement, true));
     wrong.extend(mesh.databases.iter().flat_map(|database| database.problems.clone()));
     wrong.extend(mesh.files.iter().filter_map(|files| files.problem.clone()));
     wrong.extend(mesh.backups.iter().filter_map(|backup| backup.problem.clone()));
@@ -73,6 +74,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
 pub(super) fn mesh(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<String>) {
     let (health, mut wrong) = problems(mesh, agreement);
     let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
+    wrong.extend(release::view::problems(agreement, false));
     let refused = mesh.nodes.iter().filter_map(|node| Some((node, node.refused.as_ref()?)));
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));
     let shortfalls = mesh.nodes.iter().flat_map(|node| node.shortfalls.iter().map(move |what| (node, what)));

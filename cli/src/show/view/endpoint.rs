@@ -38,6 +38,7 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
         driver: match &spec.driver {
             Driver::Vip => "vip",
             Driver::Exec(_) => "exec",
+            Driver::Tunnel(_) => "tunnel",
             Driver::Dns(_) => "dns",
             Driver::FloatingIp(_) => "floating-ip",
         },
@@ -59,8 +60,8 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
 /// The endpoint's public address or host name.
 pub(crate) fn place(spec: &EndpointSpec) -> String {
     match (&spec.driver, &spec.host) {
-        (Driver::Dns(_), Some(host)) => host.clone(),
-        (Driver::Vip | Driver::Exec(_) | Driver::Dns(_) | Driver::FloatingIp(_), _) => {
+        (Driver::Dns(_) | Driver::Tunnel(_), Some(host)) => host.clone(),
+        (Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) | Driver::Dns(_) | Driver::FloatingIp(_), _) => {
             spec.address.to_string()
         }
     }
@@ -69,7 +70,7 @@ pub(crate) fn place(spec: &EndpointSpec) -> String {
 /// Whether the DNS service or provider routes new visitors to `node`. Always true for other drivers.
 pub(crate) fn routes_to(agreement: &Agreement<'_>, endpoint: &Name, node: NodeId) -> bool {
     let spec = agreement.state().and_then(|state| state.site.endpoints.get(endpoint));
-    let is_local = spec.is_none_or(|spec| matches!(spec.driver, Driver::Vip | Driver::Exec(_)));
+    let is_local = spec.is_none_or(|spec| !spec.driver.is_routed());
     is_local || routing(agreement, node, endpoint).is_some_and(|routing| routing.since_unix_ms.is_some())
 }
 

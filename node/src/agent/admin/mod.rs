@@ -99,6 +99,13 @@ impl Admin {
                     |forecast| Answer::Forecast(Box::new(forecast)),
                 )
             }
+            Request::Release(other) if requester == Requester::Operator => {
+                let comparison = self.links.comparisons.compare_with(other).await.map(Box::new);
+                comparison.map_or_else(
+                    || unavailable("this node cannot compare releases now".into()),
+                    Answer::Release,
+                )
+            }
             Request::Secrets => {
                 let Requester::Peer(peer) = requester else {
                     return unavailable("only nodes may send this request".into());
@@ -108,7 +115,7 @@ impl Admin {
                     features::blocking(move || features::rebuild::secrets::hand_over(&state, me, peer)).await;
                 files.map_or_else(|error| unavailable(error.to_string()), Answer::Secrets)
             }
-            Request::Survey(_) | Request::Inspect | Request::Forecast => {
+            Request::Survey(_) | Request::Inspect | Request::Forecast | Request::Release(_) => {
                 unavailable("only operators may send this request".into())
             }
             Request::Remains => self.log_summary(),
@@ -151,6 +158,7 @@ impl Admin {
             | Answer::Inspection(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
+            | Answer::Release(_)
             | Answer::Survey(_) => None,
         }
     }

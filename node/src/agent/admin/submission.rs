@@ -182,6 +182,7 @@ impl Admin {
             | Answer::Snapshots(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
+            | Answer::Release(_)
             | Answer::Inspection(_)
             | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
@@ -204,6 +205,7 @@ impl Admin {
             | Answer::Snapshots(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
+            | Answer::Release(_)
             | Answer::Inspection(_)
             | Answer::Survey(_) => return false,
         };

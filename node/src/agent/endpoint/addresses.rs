@@ -31,7 +31,7 @@ pub(crate) fn gated(state: &State, me: NodeId) -> BTreeMap<IpAddr, Vec<u16>> {
 pub(crate) const fn is_gated(spec: &EndpointSpec) -> bool {
     match spec.driver {
         Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => true,
-        Driver::Exec(_) => false,
+        Driver::Exec(_) | Driver::Tunnel(_) => false,
     }
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn has_address(spec: &EndpointSpec) -> bool {
     match &spec.driver {
         Driver::Vip => true,
         Driver::FloatingIp(floating) => !floating.is_translated(),
-        Driver::Exec(_) | Driver::Dns(_) => false,
+        Driver::Exec(_) | Driver::Tunnel(_) | Driver::Dns(_) => false,
     }
 }
 

@@ -149,7 +149,7 @@ impl Drivers {
 
     fn serve(&mut self, endpoint: Name, serving: Serving, silent_since: Option<Instant>) {
         let now = clock::now();
-        if !matches!(serving.spec.driver, Driver::Vip | Driver::Exec(_)) {
+        if serving.spec.driver.is_routed() {
             self.routing.tell(&endpoint, Some(serving.epoch), self.jobs.lease(&endpoint));
         }
         let done = match &serving.spec.driver {
@@ -158,7 +158,7 @@ impl Drivers {
                     .map_err(Error::Exec)
             }
             _ if has_address(&serving.spec) => self.claim(&endpoint, serving.spec.address, now),
-            Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => Ok(()),
+            Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) | Driver::Tunnel(_) => Ok(()),
         };
         self.report_failure(&endpoint, done.err().map(|error| error.to_string()));
         tracing::info!(
@@ -183,7 +183,7 @@ impl Drivers {
             {
                 vip.release(serving.spec.address).map_err(Into::into)
             }
-            (Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_), _) => Ok(()),
+            (Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) | Driver::Tunnel(_), _) => Ok(()),
         };
         if let Err(error) = done {
             tracing::error!(%endpoint, %error, "cannot release the endpoint. The kernel answers no visitors in the meantime");

@@ -1,4 +1,4 @@
-//! Requests on the Raft plane: Raft frames, forwarded operator requests, dumps and files.
+//! Requests on the Raft plane: Raft frames, forwarded operator requests, dumps, files and releases.
 //!
 //! A request is one type byte and the frame, so Raft frames need no envelope.
 
@@ -20,6 +20,7 @@ const CONSENSUS: u8 = 0;
 const ADMIN: u8 = 1;
 pub(crate) const DUMP: u8 = 2;
 pub(crate) const FILES: u8 = 3;
+pub(crate) const RELEASE: u8 = 4;
 
 /// A chunk crosses a line of 1 Mbit/s in a third of this.
 const BULK_DEADLINE: Duration = Duration::from_secs(15);
@@ -31,6 +32,7 @@ pub(crate) enum PeerRequest<'a> {
     Admin(MeshVersion, Box<admin::Request>),
     Dump(&'a [u8]),
     Files(&'a [u8]),
+    Release(&'a [u8]),
 }
 
 impl<'a> PeerRequest<'a> {
@@ -42,6 +44,7 @@ impl<'a> PeerRequest<'a> {
             }
             Some((&DUMP, body)) => Ok(Self::Dump(body)),
             Some((&FILES, body)) => Ok(Self::Files(body)),
+            Some((&RELEASE, body)) => Ok(Self::Release(body)),
             Some(_) | None => Err(CodecError::Malformed),
         }
     }
@@ -63,7 +66,7 @@ pub(crate) async fn forward(
     }))
 }
 
-/// Makes calls of one kind: [`DUMP`] or [`FILES`].
+/// Makes calls of one kind: [`DUMP`], [`FILES`] or [`RELEASE`].
 pub(crate) fn bulk_calls(carrier: impl Carrier + Clone, kind: u8) -> bulk::Call {
     Arc::new(move |to, body| {
         let carrier = carrier.clone();

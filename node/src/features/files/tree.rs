@@ -3,10 +3,8 @@
 //! **Invariant.** Everything in it is done with the rights of its owner, who is never root, and no link is followed.
 //! So neither that user nor a hostile peer gets at a file outside it.
 
-use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -18,6 +16,7 @@ use stead_proto::features::files::{FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 
 use crate::base::disk::Stamp;
+use crate::base::no_follow::{self, is_absent, open_directory, open_file};
 use crate::base::sys;
 
 /// Holds the ID of the index that describes this directory.
@@ -82,9 +81,7 @@ pub(super) struct Partial {
 impl Tree {
     /// The error completes a sentence that begins with the path.
     pub(crate) fn open(path: &Path) -> Result<Self, Unusable> {
-        let mut parts = path.iter().skip(1).map(OsStr::as_bytes);
-        let root =
-            File::open("/").and_then(|top| parts.try_fold(top, |parent, part| open_directory(&parent, part)));
+        let root = no_follow::open_path(path);
         let (found, root) =
             root.and_then(|root| Ok((root.metadata()?, root))).map_err(
                 |error| match Errno::from_io_error(&error) {
@@ -96,7 +93,7 @@ impl Tree {
         if found.uid() == 0 {
             return Err(Unusable::OwnedByRoot);
         }
-        let path = format!("/proc/self/fd/{}", root.as_raw_fd()).into();
+        let path = no_follow::path_of(&root);
         Ok(Self { path, root, owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
     }
 
@@ -272,22 +269,4 @@ pub(super) fn modified_unix_ms(file: &Metadata) -> u64 {
 fn rename(from: (&File, &[u8]), to: (&File, &[u8])) -> io::Result<()> {
     renameat(from.0, from.1, to.0, to.1)?;
     to.0.sync_all()
-}
-
-fn open_directory(parent: &File, name: &[u8]) -> io::Result<File> {
-    Ok(openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
-}
-
-fn open_file(parent: &File, name: &[u8]) -> io::Result<Option<File>> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    match openat(parent, name, flags, Mode::empty()).map(File::from).map_err(io::Error::from) {
-        Ok(file) => Ok(file.metadata()?.is_file().then_some(file)),
-        Err(error) if is_absent(&error) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Also if a link, a socket or a file is in its place.
-fn is_absent(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO))
 }

@@ -98,6 +98,7 @@ impl Checker {
     async fn report(&self, state: &State, scan: &Scan, reported: &mut Option<IntegritySeen>) {
         let mut comparison =
             state.baselines.compare(self.context.me, scan, &state.site.integrity, &state.login_digests());
+        comparison.changes.retain(|change| !state.is_made_by_sync(self.context.me, change));
         let seen = comparison.seen();
         comparison.changes.truncate(CHANGES_LISTED_MAX);
         self.findings.changes.send_replace(Some(comparison.changes));

@@ -11,8 +11,8 @@ use tokio::time::sleep;
 
 use super::place::{Place, remove};
 use super::programs::{self, Programs};
-use crate::base::clock;
 use crate::base::systemd::Systemd;
+use crate::base::{clock, program};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How often jobs that have stopped are started again.
@@ -69,9 +69,7 @@ pub(super) async fn is_running(place: &Place) -> io::Result<bool> {
 }
 
 pub(super) async fn start(place: &Place) -> io::Result<()> {
-    let (own, directory) = (std::env::current_exe()?.display().to_string(), place.0.display().to_string());
-    // An upgrade may have replaced the file.
-    let own = own.trim_end_matches(" (deleted)");
+    let (own, directory) = (program::own_path()?, place.0.display().to_string());
     let options = [
         format!("--unit={}", unit(place)),
         format!("--property=WatchdogSec={}ms", WATCHDOG.as_ms()),
@@ -86,7 +84,7 @@ pub(super) async fn start(place: &Place) -> io::Result<()> {
         "--property=Nice=-10",
         "--collect",
         "--quiet",
-        own,
+        &own,
         "guard-jobs",
         &directory,
     ];

@@ -132,15 +132,6 @@ async fn look_at_container(name: &str) -> io::Result<Found> {
     Ok(Found { is_running: running != "false", problem })
 }
 
-/// Returns what a program prints. If it fails, the error is its complaint.
 pub(super) async fn run<'a>(name: &str, words: impl IntoIterator<Item = &'a str>) -> io::Result<String> {
-    let mut command = Command::new(name);
-    // Only the process that systemd has started may notify it.
-    command.args(words).env_remove("NOTIFY_SOCKET");
-    let output = program::run(&mut command, "", ANSWER_WITHIN).await.map_err(io::Error::other)?;
-    if output.status.success() {
-        Ok(output.stdout)
-    } else {
-        Err(io::Error::other(output.stderr.trim().to_owned()))
-    }
+    program::output_of(Command::new(name).args(words), ANSWER_WITHIN).await
 }

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 11;
+const NEWEST: u8 = 12;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -273,6 +273,19 @@ pub const ADDED: &[Added] = &[
     Added { version: 11, to: "Service", name: "job" },
     Added { version: 11, to: "Report", name: "idle" },
     Added { version: 11, to: "Inspection", name: "scheduled" },
+    Added { version: 12, to: "Site", name: "release" },
+    Added { version: 12, to: "Driver", name: "Tunnel" },
+    Added { version: 12, to: "State", name: "releases" },
+    Added { version: 12, to: "UpkeepSeen", name: "release" },
+    Added { version: 12, to: "Act", name: "Sync" },
+    Added { version: 12, to: "Command", name: "Sync" },
+    Added { version: 12, to: "Request", name: "Release" },
+    Added { version: 12, to: "Answer", name: "Release" },
+    Added { version: 12, to: "Reason", name: "NoRelease" },
+    Added { version: 12, to: "IncidentKind", name: "Release" },
+    Added { version: 12, to: "IncidentText", name: "ReleaseProblem" },
+    Added { version: 12, to: "IncidentText", name: "ReleaseSame" },
+    Added { version: 12, to: "IncidentText", name: "ReleaseUnchecked" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

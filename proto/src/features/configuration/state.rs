@@ -9,14 +9,11 @@ use crate::command::Outcome;
 use crate::evidence;
 use crate::id::{Name, NodeId};
 use crate::reason::{Reason, Refusal};
-use crate::report::{Reach, Report};
+use crate::report::Report;
 use crate::sign::Signed;
 use crate::state::State;
 use crate::text::bounded_text;
 use alloc::{sync::Arc, vec::Vec};
-
-/// Longer than a restart of the agent.
-const TEST_SILENCE_MS_MAX: u32 = 30_000;
 
 impl State {
     /// The progress of the site's version.
@@ -50,15 +47,12 @@ impl State {
         let is_trusted = |node: &NodeId| self.is_server(*node) && !self.is_isolated(*node);
         let servers = || reports.iter().filter(|report| is_trusted(&report.from));
         if let Some(node) = before.trying.filter(is_trusted) {
-            let is_silent = |reach: &Reach| reach.heard_ms_ago >= TEST_SILENCE_MS_MAX;
             let problem = match servers().find(|report| report.from == node) {
                 Some(report) => {
                     report.configuration(name).filter(|seen| seen.digest == next.digest)?.problem.as_deref()
                 }
                 // The files may be the cause, and would then take one server after the other.
-                None if servers().any(|report| report.reach_of(node).is_some_and(is_silent)) => {
-                    Some("it stopped responding")
-                }
+                None if servers().any(|report| report.has_lost(node)) => Some("it stopped responding"),
                 None => return None,
             };
             if let Some(why) = problem {
@@ -69,8 +63,8 @@ impl State {
         }
         let waiting =
             servers().filter(|server| !next.accepted.contains(&server.from) && !server.stores_nothing());
-        let holds = |report: &Report| report.leases.iter().any(|lease| lease.holding.is_some());
-        next.trying = waiting.min_by_key(|report| (holds(report), report.from)).map(|report| report.from);
+        next.trying =
+            waiting.min_by_key(|report| (report.holds_any(), report.from)).map(|report| report.from);
         if next.trying.is_none() && !next.accepted.is_empty() {
             (next.stable, next.accepted) = (self.site.configuration.get(name)?.tree.clone(), [].into());
         }

@@ -102,7 +102,7 @@ impl State {
         self.baselines.of.values_mut().for_each(|baseline| Arc::make_mut(baseline).revision = index);
     }
 
-    fn baseline_room(&self) -> usize {
+    pub(crate) fn baseline_room(&self) -> usize {
         BASELINES_BYTES_MAX.saturating_sub(self.baselines.of.values().map(|baseline| baseline.bytes()).sum())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::id::Name;
 use crate::limits::UNIT_BYTES_MAX;
-use crate::site::{EndpointSpec, Site};
+use crate::site::{Driver, EndpointSpec, Site};
 use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
@@ -34,11 +34,31 @@ impl Site {
         endpoint
             .services
             .iter()
+            .filter(|name| endpoint.connector() != Some(name))
             .any(|name| self.services.get(name).is_some_and(|service| service.job.is_some()))
     }
 }
 
+impl EndpointSpec {
+    /// The service that connects its tunnel.
+    #[must_use]
+    pub const fn connector(&self) -> Option<&Name> {
+        if let Driver::Tunnel(connector) = &self.driver { Some(connector) } else { None }
+    }
+}
+
 pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+    for (name, spec) in &site.endpoints {
+        let Some(connector) = spec.connector() else { continue };
+        if !spec.services.contains(connector) || site.jobs_of(name).all(|(job, _)| job != connector) {
+            let text = "write the name of the connector's service, and give that run = \"holder\"";
+            report_error(format!("endpoint.{name}.tunnel"), text.into());
+        }
+        if spec.host.is_none() {
+            let text = "write the name that visitors use, such as \"www.example.org\"";
+            report_error(format!("endpoint.{name}.host"), text.into());
+        }
+    }
     let mut targets = Vec::new();
     for (name, service) in &site.services {
         let Some(Job { endpoint, target }) = &service.job else { continue };

@@ -109,6 +109,11 @@ impl OwnPages {
         }
     }
 
+    /// Makes all pages count as not checked.
+    pub(crate) fn suspend(&mut self) {
+        self.endpoints.values_mut().flat_map(|pages| &mut pages.records).for_each(Record::suspend);
+    }
+
     pub(crate) fn take(&mut self, now: Instant, Fetched { fetch, result }: Fetched) {
         let Some(pages) = self.endpoints.get_mut(&fetch.endpoint) else { return };
         if let Some(entrance) = Entrance::of(fetch.route, fetch.page.port) {

@@ -72,6 +72,11 @@ impl State {
         self.rebuilds.iter().any(|rebuild| rebuild.stage.server() == Some(node))
     }
 
+    /// Whether this is the new server of an unfinished rebuild.
+    pub(crate) fn is_being_rebuilt(&self, node: NodeId) -> bool {
+        self.rebuilds.iter().any(|rebuild| rebuild.stage == RebuildStage::Joined(node))
+    }
+
     /// The step that these reports justify.
     pub(crate) fn next_rebuild_step(&self, old: NodeId, reports: &[&Report]) -> Option<Step> {
         let Some(rebuild) = self.rebuild_of(old) else {
@@ -134,6 +139,7 @@ impl State {
         let valid = report.certificates.iter().filter(|seen| seen.condition == Condition::Valid).count();
         let can_route = !report.routing.iter().any(|seen| matches!(seen.progress, Progress::Unable(_)));
         let all = [
+            (!self.lacks_release(report), "the release"),
             (site.configuration.keys().all(has_configuration), "the configuration files"),
             (site.databases.keys().all(has_database), "a copy of the database"),
             (site.files.keys().all(has_files), "a copy of the files"),
@@ -187,6 +193,7 @@ impl State {
             }
             Step::Finish(new) => {
                 self.members.entry(new).and_modify(|member| member.standing = Standing::Active);
+                self.record_approved_release(index, new);
                 self.close(&kind, unix_ms, IncidentText::RebuildDone { name });
                 self.set_stage(old, RebuildStage::Done(new));
             }

@@ -175,10 +175,11 @@ impl Mesh {
         if others.is_empty() { home(self.me).into_iter().collect() } else { others }
     }
 
-    /// The address that visitors use: the endpoint's, or the holder's if a name points there.
+    /// The address that visitors use: the endpoint's, or the holder's if a name points there. A tunnel has none.
     fn public_address(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
         let is_by_name = match &self.state.site.endpoints.get(endpoint)?.driver {
             Driver::Vip | Driver::Exec(_) => false,
+            Driver::Tunnel(_) => return None,
             Driver::FloatingIp(floating) => {
                 floating.dns.is_some()
                     && self.routing_of(endpoint, holder).is_some_and(|seen| seen.is_fallback)

@@ -411,7 +411,7 @@ impl Mesh {
         };
         let ready =
             |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
-        let is_routed = matches!(spec.driver, Driver::Dns(_) | Driver::FloatingIp(_));
+        let is_routed = spec.driver.is_routed();
         let has_data = |node: &NodeId| ready(node) && self.reports_good_data(now, *node);
         let fit = |node: &NodeId| has_data(node) && (!is_routed || self.reports_routable(now, *node, name));
         let must_go = match self.readiness(name) {

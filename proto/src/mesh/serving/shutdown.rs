@@ -47,8 +47,10 @@ impl Shutdown {
 /// Whether a healthy holder with this `gate` keeps the endpoint while its agent restarts.
 #[must_use]
 pub fn survives_restart(version: MeshVersion, gate: &GateSeen, spec: &EndpointSpec) -> bool {
-    // An `exec` program has no gate, and expects a release before each claim.
-    version >= PROLONGS && gate.slack_ms <= SLACK_MS_MAX && !matches!(spec.driver, Driver::Exec(_))
+    // An `exec` program has no gate, and expects a release before each claim. A tunnel has none either.
+    version >= PROLONGS
+        && gate.slack_ms <= SLACK_MS_MAX
+        && !matches!(spec.driver, Driver::Exec(_) | Driver::Tunnel(_))
 }
 
 impl Mesh {

@@ -122,6 +122,7 @@ fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
         | Answer::Snapshots(_)
         | Answer::Forecast(_)
         | Answer::Secrets(_)
+        | Answer::Release(_)
         | Answer::Inspection(_)
         | Answer::Survey(_)
         | Answer::Remains(_)

@@ -52,7 +52,9 @@ impl Pace {
                 Self::ROBOT
             }
             _ if domain.is_some_and(|(dns, _)| dns::is_rationed(dns)) => Self::LEXICON,
-            Driver::Vip | Driver::Exec(_) | Driver::Dns(_) | Driver::FloatingIp(_) => Self::USUAL,
+            Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) | Driver::Dns(_) | Driver::FloatingIp(_) => {
+                Self::USUAL
+            }
         }
     }
 }

@@ -47,7 +47,7 @@ const INHERITED_WITHIN: Duration = Duration::from_secs(30);
 
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     match &spec.driver {
-        Driver::Vip | Driver::Exec(_) => None,
+        Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) => None,
         Driver::Dns(dns) => {
             let domain = DomainRouter::new(dns.clone(), spec.host.clone()?);
             Some(Box::new(if spec.forward.is_some() { domain.listing_peers() } else { domain }))
@@ -69,7 +69,7 @@ fn router_of_alias(spec: &EndpointSpec, host: &str, is_fallback: bool) -> Option
     Some(Box::new(match spec.driver {
         Driver::FloatingIp(_) if !is_fallback => domain.pointing_to(spec.address),
         Driver::Dns(_) if spec.forward.is_some() => domain.listing_peers(),
-        Driver::Vip | Driver::Exec(_) | Driver::Dns(_) | Driver::FloatingIp(_) => domain,
+        Driver::Vip | Driver::Exec(_) | Driver::Tunnel(_) | Driver::Dns(_) | Driver::FloatingIp(_) => domain,
     }))
 }
 
@@ -97,8 +97,7 @@ impl Routing {
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
         let state = self.context.states.borrow().clone();
         let is_server = state.is_server(self.context.me);
-        let needs_one =
-            |spec: &EndpointSpec| is_server && !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
+        let needs_one = |spec: &EndpointSpec| is_server && spec.driver.is_routed();
         self.endpoints.retain(|name, _| state.site.endpoints.get(name).is_some_and(needs_one));
         for (name, spec) in state.site.endpoints.iter().filter(|(_, spec)| needs_one(spec)) {
             let hosts =

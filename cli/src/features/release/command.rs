@@ -1,0 +1,288 @@
+//! `stead sync`, and `stead install-release`, which the agent starts.
+
+use super::json::Releases;
+use super::{compare, text, view};
+use crate::agreement::{Agreement, Answers};
+use crate::commands::shared::change::{confirm, order};
+use crate::commands::shared::inspections;
+use crate::commands::shared::lookup::no_such_node;
+use crate::commands::shared::session::{Interruption, Session, block_on, settled_state};
+use crate::exit::{Exit, Failure};
+use crate::output::note;
+use crate::progress;
+use crate::words::{list, terminal_safe};
+use clap::Args;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use stead_node::features::release::installer;
+use stead_proto::features::release::scope::Scope;
+use stead_proto::features::release::{Ending, Progress, SyncRecord};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::order::Act;
+use stead_proto::report::serves;
+use stead_proto::state::State;
+
+const ASK_EVERY: Duration = Duration::from_millis(500);
+/// Without a majority, a sync does not advance.
+const MAJORITY_WITHIN: Duration = Duration::from_secs(120);
+
+/// Copy the site's release from one server to the others
+///
+/// Needs the admin role.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Shows how the servers differ in what [release] in site.toml names, and asks. Then they get exactly the release that was shown, one
+after another. A server whose services or pages fail with it goes back to its earlier release, and the sync ends.
+
+A rebuilt server gets the release of the last sync, so run it after each deployment, also if nothing differs.
+
+Examples:
+  stead sync                  # from the holder
+  stead sync --from web2      # you have deployed to a standby; the site moves there
+  stead sync --dry-run        # only show; exits with 3 if a server differs")]
+pub(crate) struct SyncArgs {
+    /// The server that has the right release [default: the holder]
+    #[arg(long, value_name = "SERVER")]
+    from: Option<Name>,
+    /// Show the differences, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+}
+
+/// Install a release on this server; the agent starts this
+#[derive(Debug, Args)]
+#[command(
+    hide = true,
+    after_long_help = "\
+Examples:
+  stead sync
+  stead sync --dry-run"
+)]
+pub(crate) struct InstallReleaseArgs {
+    /// The agent's directory for releases
+    directory: PathBuf,
+    /// Put the earlier release back
+    #[arg(long)]
+    undo: bool,
+}
+
+pub(crate) fn install_release(
+    InstallReleaseArgs { directory, undo }: &InstallReleaseArgs,
+) -> Result<Exit, Failure> {
+    if *undo { block_on(installer::undo(directory)) } else { block_on(installer::install(directory)) }
+        .map(|()| Exit::Ok)
+}
+
+pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Failure> {
+    if !args.dry_run {
+        session.submitter()?;
+    }
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let state = settled_state(&agreement)?;
+    let (scope, from) = source(state, args.from.as_ref())?;
+    let comparisons = compare(session, &answers, state, from).await;
+    let before = view::releases(state, from, &comparisons, &BTreeMap::new());
+    let source = comparisons.get(&from).filter(|source| source.is_same());
+    let Some(source) = source.filter(|_| !args.dry_run && !is_done(&before)) else {
+        session.output.document(&before, text::render)?;
+        return Ok(if !args.dry_run && source.is_none() { Exit::Failed } else { exit(&before) });
+    };
+    check_source(&agreement, state, from, &before)?;
+    check_all_known(&agreement, state, &before)?;
+    note(text::render(&before).trim_end());
+    let changes = inspections::of_all(session, &answers)
+        .await
+        .remove(&from)
+        .and_then(|it| it.changes)
+        .unwrap_or_default();
+    let (own, others): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|change| !change.grants_access && scope.is_written_by_sync(&change.name));
+    if let Some(other) = others.first() {
+        let (from, what) = (&before.from, terminal_safe(&other.name));
+        note(&format!(
+            "warning: on {from}, {what} {}. If that was not you, copy nothing from it: see `stead inspect {from}`",
+            other.kind
+        ));
+    }
+    let updates = Vec::from_iter(own.into_iter().map(|change| (change.name, change.now)));
+    let accepted = Vec::from_iter(updates.iter().map(|(name, _)| terminal_safe(name)));
+    let question = question(&agreement, state, &scope, &before, &accepted);
+    if args.yes {
+        note(&question);
+    }
+    confirm(&question, args.yes).await?;
+    if !updates.is_empty() {
+        order(session, Act::AcceptFiles { node: from, updates }, &answers, String::new()).await?;
+    }
+    let act = Act::Sync { from, fingerprint: source.fingerprint };
+    let index = order(session, act, &session.ask().await, String::new()).await?.index;
+    let mut interruption = Interruption::catch_signals(session)?;
+    tokio::select! {
+        ended = finish(session, from, index) => ended,
+        () = interruption.received() => Err(goes_on("interrupted")),
+    }
+}
+
+fn source(state: &State, named: Option<&Name>) -> Result<(Scope, NodeId), Failure> {
+    let Some((scope, reference)) = Scope::of(&state.site).zip(state.release_reference()) else {
+        let advice = "the site has no release. Add for example [release] with paths = [\"/srv/shop\"] to site.toml, and run `stead apply site.toml`";
+        return Err(Failure::Failed(advice.into()));
+    };
+    let Some(name) = named else { return Ok((scope, reference)) };
+    let node = state.member_named(name.as_str()).ok_or_else(|| no_such_node(state, name))?.id;
+    if !state.has_release(node) {
+        return Err(Failure::Usage(format!(
+            "{name} is a witness or isolated; name a server that runs the site"
+        )));
+    }
+    Ok((scope, node))
+}
+
+/// A release that fails where it comes from would only make the other servers fail, and the holder hand over.
+fn check_source(
+    agreement: &Agreement<'_>,
+    state: &State,
+    from: NodeId,
+    releases: &Releases,
+) -> Result<(), Failure> {
+    let works = agreement.recent_report_of(from).is_some_and(|report| {
+        let mut pages = report.pages.values().flat_map(|seen| &seen.pages);
+        state.site.endpoints.values().all(|spec| serves(report, spec)) && !pages.any(|page| page.has_failed())
+    });
+    let advice = "Repair it, or name another server with --from. `stead status` shows the errors";
+    works
+        .then_some(())
+        .ok_or_else(|| Failure::Failed(format!("a service or a page fails on {}. {advice}", releases.from)))
+}
+
+/// Each server that is up gets a turn, so the operator must have seen what would change there.
+fn check_all_known(agreement: &Agreement<'_>, state: &State, releases: &Releases) -> Result<(), Failure> {
+    let is_up = |node: &str| {
+        state.member_named(node).is_some_and(|member| agreement.recent_report_of(member.id).is_some())
+    };
+    let mut up = releases.servers.iter().filter(|server| is_up(&server.node));
+    match up.find_map(|server| Some((&server.node, server.problem.as_ref()?))) {
+        None => Ok(()),
+        Some((node, problem)) => Err(Failure::Failed(format!(
+            "{node} {problem}. Its differences are not known, so nothing was changed"
+        ))),
+    }
+}
+
+fn question(
+    agreement: &Agreement<'_>,
+    state: &State,
+    scope: &Scope,
+    releases: &Releases,
+    accepted: &[String],
+) -> String {
+    let from = &releases.from;
+    let differing = Vec::from_iter(releases.servers.iter().filter(|server| server.state == "differs"));
+    let mut sentences =
+        vec![format!("The release of {from} will be the approved one, which a rebuilt server gets.")];
+    if !differing.is_empty() {
+        let names = list(&Vec::from_iter(differing.iter().map(|server| &server.node)));
+        let units = Vec::from_iter(&scope.spec.units);
+        let restart =
+            if units.is_empty() { String::new() } else { format!(", and restart {}", list(&units)) };
+        sentences = vec![format!("{names} will get the release of {from}, lose what is extra{restart}.")];
+    }
+    for server in differing {
+        let node = &server.node;
+        if state
+            .member_named(node)
+            .and_then(|member| agreement.recent_report_of(member.id))
+            .is_some_and(|it| it.holds_any())
+        {
+            sentences.push(format!("The site moves away from {node} first."));
+        }
+        if server.differences.iter().any(|difference| difference.kind == "newer") {
+            sentences.push(format!(
+                "Some files are newer on {node}. If you have deployed there, use `--from {node}` instead."
+            ));
+        }
+    }
+    if !accepted.is_empty() {
+        sentences.push(format!(
+            "These changes of system files on {from} will count as yours: {}.",
+            accepted.join(", ")
+        ));
+    }
+    if state.is_syncing() {
+        sentences.push("Another sync is under way, and will not be finished.".into());
+    }
+    sentences.join("\n")
+}
+
+/// Waits for the sync with this log index, and shows how the servers differ afterwards.
+async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Exit, Failure> {
+    let step = RefCell::new(String::from("waiting for the servers"));
+    let (answers, sync) =
+        progress::during_steps(|| step.borrow().clone(), follow(session, index, &step)).await?;
+    let agreement = Agreement::of(&answers);
+    let state = settled_state(&agreement)?;
+    let after = view::releases(state, from, &compare(session, &answers, state, from).await, &sync.endings);
+    session.output.document(&after, text::render)?;
+    Ok(if sync.endings.values().any(|ending| matches!(ending, Ending::Failed(_))) {
+        Exit::Failed
+    } else {
+        exit(&after)
+    })
+}
+
+async fn follow(
+    session: &Session,
+    index: Option<u64>,
+    step: &RefCell<String>,
+) -> Result<(Answers, SyncRecord), Failure> {
+    let (index, mut heard) = (index.ok_or_else(|| goes_on("the order is stored"))?, Instant::now());
+    while heard.elapsed() < MAJORITY_WITHIN {
+        let answers = session.ask_again().await;
+        let agreement = Agreement::of(&answers);
+        if let Some(state) = agreement.state().filter(|state| agreement.quorum && state.applied >= index) {
+            let sync = state.releases.sync.clone().filter(|sync| sync.index == index);
+            let sync = sync.ok_or_else(|| {
+                Failure::Failed("another sync, or a change of [release], has ended this one".into())
+            })?;
+            let Some(node) = sync.turn else { return Ok((answers, sync)) };
+            let progress =
+                agreement.recent_report_of(node).and_then(|report| report.release()?.progress(index));
+            step.replace(format!("{} {}", state.name_of(node), doing(progress)));
+            heard = Instant::now();
+        }
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+    Err(goes_on("no majority answers"))
+}
+
+fn doing(progress: Option<&Progress>) -> String {
+    match progress {
+        Some(Progress::Storing) => "stores its release".into(),
+        Some(Progress::Fetching(percent)) => format!("fetches the release, {percent} %"),
+        Some(Progress::Installing) => "installs the release".into(),
+        Some(Progress::Testing) => "tests its services and pages".into(),
+        Some(Progress::Undoing) => "goes back to its earlier release".into(),
+        Some(Progress::Ended(_)) | None => "has the turn".into(),
+    }
+}
+
+fn goes_on(why: &str) -> Failure {
+    Failure::Unknown(format!(
+        "{why}; the servers go on with the sync. `stead sync --dry-run` shows how they differ"
+    ))
+}
+
+fn is_done(releases: &Releases) -> bool {
+    releases.approved && releases.servers.iter().all(|server| server.state != "differs")
+}
+
+fn exit(releases: &Releases) -> Exit {
+    if releases.servers.iter().all(|server| server.state == "same") { Exit::Ok } else { Exit::Degraded }
+}

@@ -1,0 +1,45 @@
+//! `stead sync` as JSON.
+
+use crate::json::Document;
+use serde::Serialize;
+
+/// `sync`: the release of each server, beside that of the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Releases {
+    /// The source.
+    pub(super) from: String,
+    /// Whether a rebuilt server would get the source's release.
+    pub(super) approved: bool,
+    pub(super) servers: Vec<Server>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Server {
+    pub(super) node: String,
+    /// `same`, `differs`, or `unknown` with a `problem`.
+    pub(super) state: &'static str,
+    /// `null` if it is not known.
+    pub(super) fingerprint: Option<String>,
+    /// The first 1,000.
+    pub(super) differences: Vec<Difference>,
+    /// How many there are in all.
+    pub(super) difference_count: u32,
+    /// In words that follow the server's name.
+    pub(super) problem: Option<String>,
+    /// What this command has done there: `installed`, `installed-untested` on a standby that fetches no pages, `failed`, or `null`.
+    pub(super) result: Option<&'static str>,
+    /// Why it has failed.
+    pub(super) failure: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Difference {
+    /// A path, `package NAME`, `unit NAME` or `image NAME`. A directory ends with `/`, and stands for its content.
+    pub(super) name: String,
+    /// `missing`, `extra`, `changed`, `newer` (than on the source), or `rights` (the owner or the mode).
+    pub(super) kind: &'static str,
+}
+
+impl Document for Releases {
+    const KIND: &'static str = "sync";
+}

@@ -1,0 +1,113 @@
+//! Scans one after another, for all who need one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::codec;
+use stead_proto::features::release::listing::{Blob, Listing};
+use stead_proto::features::release::scope::Scope;
+use stead_proto::id::Digest;
+use stead_proto::limits::LISTING_BYTES_MAX;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep};
+
+use super::Error;
+use super::scan::Scanner;
+use super::store::{Store, blob_of};
+use crate::base::sys;
+use crate::features::Context;
+
+const NICENESS: i32 = 10;
+/// After a scan, the next one waits as long as that took, up to this time.
+const REST_MAX: Duration = Duration::from_secs(5);
+
+/// The result of a scan. Its listing is encoded, because that takes a third of the memory.
+#[derive(Debug)]
+pub(super) struct Scanned {
+    pub(super) fingerprint: Digest,
+    pub(super) lack: Option<String>,
+    pub(super) blob: Blob,
+    pub(super) encoded: Vec<u8>,
+}
+
+type Scan = Result<Arc<Scanned>, Arc<Error>>;
+
+/// Its clones share the scans.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scans {
+    /// Counts the requests.
+    wanted: watch::Sender<u64>,
+    /// The last scan, and the count when it began.
+    done: watch::Sender<Option<(u64, Scan)>>,
+}
+
+impl Scanned {
+    pub(super) fn listing(&self) -> Result<Listing, Error> {
+        Ok(codec::decode(&self.encoded, LISTING_BYTES_MAX)?)
+    }
+}
+
+impl Scans {
+    /// A scan that begins after this call.
+    pub(super) async fn fresh(&self) -> Scan {
+        self.wanted.send_modify(|count| *count += 1);
+        let count = *self.wanted.borrow();
+        let mut done = self.done.subscribe();
+        let done = done.wait_for(|done| done.as_ref().is_some_and(|(begun, _)| *begun >= count)).await;
+        done.ok().and_then(|done| done.clone()).map_or_else(|| Err(Error::Crashed.into()), |(_, scan)| scan)
+    }
+
+    pub(super) fn last(&self) -> Option<Scan> {
+        self.done.borrow().clone().map(|(_, scan)| scan)
+    }
+
+    pub(super) async fn run(&self, context: &Context, store: &Store) {
+        let (mut wanted, mut scanner, mut served) = (self.wanted.subscribe(), Scanner::default(), 0);
+        while let Ok(count) = wanted.wait_for(|count| *count > served).await.map(|count| *count) {
+            let (scope, store, begun) = (Scope::of(&context.state().site), store.clone(), Instant::now());
+            let is_first = self.done.borrow().is_none();
+            let work = async move || {
+                let scanned = scan(&mut scanner, scope, &store).await;
+                Ok((scanner, scanned))
+            };
+            let scanned;
+            (scanner, scanned) =
+                in_background(work).await.unwrap_or_else(|error| (Scanner::default(), Err(error)));
+            self.done.send_replace(Some((count, scanned.map(Arc::new).map_err(Arc::new))));
+            served = count;
+            sys::give_back_memory();
+            // A peer may ask all the time.
+            if !is_first {
+                sleep(begun.elapsed().min(REST_MAX)).await;
+            }
+        }
+    }
+}
+
+/// Runs work that blocks, on a thread with a low priority. An agent that stops does not wait for it.
+pub(super) async fn in_background<T: Send + 'static>(
+    work: impl AsyncFnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let (sender, result) = oneshot::channel();
+    let run = move || {
+        // On Linux, this concerns only the thread. Any process may lower its priority.
+        let _ = rustix::process::nice(NICENESS);
+        if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            let _ = sender.send(runtime.block_on(work()));
+        }
+    };
+    std::thread::Builder::new().name("stead-release".into()).spawn(run).map_err(|_| Error::Crashed)?;
+    result.await.map_err(|_| Error::Crashed)?
+}
+
+async fn scan(scanner: &mut Scanner, scope: Option<Scope>, store: &Store) -> Result<Scanned, Error> {
+    let scope = scope.ok_or(Error::Changed)?;
+    let listing = scanner.scan(&scope, store.salt()?).await?;
+    let encoded = codec::encode(&listing, LISTING_BYTES_MAX).map_err(|_| Error::TooLarge)?;
+    Ok(Scanned {
+        fingerprint: listing.fingerprint(),
+        lack: listing.lack(&scope),
+        blob: blob_of(&encoded),
+        encoded,
+    })
+}

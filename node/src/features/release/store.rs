@@ -1,0 +1,203 @@
+//! The directory `release` beside the agent's data.
+//!
+//! | name | content |
+//! |---|---|
+//! | `salt` | that of this server's listings |
+//! | `blobs/DIGEST` | listings, files and images: those of the approved release, and of a sync under way |
+//! | `installation`, `journal` | exist while a release is installed and tested |
+//! | `staging/replaced` | what the last sync has replaced, under its whole path |
+//!
+//! **Invariant.** Bytes get the name of a blob only if they have its digest, whoever has sent them.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use sha2::{Digest as _, Sha256};
+use stead_proto::codec;
+use stead_proto::features::release::listing::{Blob, Listing};
+use stead_proto::id::Digest;
+use stead_proto::limits::LISTING_BYTES_MAX;
+
+use super::{Error, system};
+use crate::base::text::hex;
+use crate::base::{disk, no_follow, replace};
+
+const SALT: &str = "salt";
+const BUFFER_BYTES: usize = 64 * 1024;
+/// A small file takes a whole block.
+pub(super) const BLOCK_BYTES: u64 = 4_096;
+
+#[derive(Clone, Debug)]
+pub(super) struct Store(pub(super) PathBuf);
+
+impl Store {
+    /// Makes one if there is none.
+    pub(super) fn salt(&self) -> Result<Digest, Error> {
+        if let Ok(Some(salt)) = self.read(SALT) {
+            return Ok(salt);
+        }
+        let mut salt = Digest::default();
+        File::open("/dev/urandom")
+            .and_then(|mut random| random.read_exact(&mut salt))
+            .map_err(Error::at("/dev/urandom"))?;
+        self.set_salt(salt).map(|()| salt)
+    }
+
+    pub(super) fn set_salt(&self, salt: Digest) -> Result<(), Error> {
+        self.write(SALT, &salt)
+    }
+
+    pub(super) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Error> {
+        match fs::read(self.0.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            bytes => Ok(Some(codec::decode(&bytes.map_err(Error::at(self.0.join(name)))?, usize::MAX)?)),
+        }
+    }
+
+    pub(super) fn write(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
+        let (path, bytes) = (self.0.join(name), codec::encode(value, usize::MAX)?);
+        replace::private_file(&path, bytes.as_slice()).map_err(Error::at(&path))
+    }
+
+    /// It stays removed after a loss of power.
+    pub(super) fn remove(&self, name: &str) -> Result<(), Error> {
+        match fs::remove_file(self.0.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => {
+                removed.and_then(|()| File::open(&self.0)?.sync_all()).map_err(Error::at(self.0.join(name)))
+            }
+        }
+    }
+
+    pub(super) fn path_of(&self, digest: &Digest) -> PathBuf {
+        self.blobs().join(hex(digest))
+    }
+
+    pub(super) fn listing(&self, blob: Blob) -> Result<Listing, Error> {
+        let mut bytes = Vec::new();
+        self.copy_out(blob, &mut bytes).map_err(Error::at(self.path_of(&blob.digest)))?;
+        Ok(codec::decode(&bytes, LISTING_BYTES_MAX)?)
+    }
+
+    /// Those that it lacks. Fails unless there is room for them.
+    pub(super) fn reserve(&self, mut blobs: BTreeSet<Blob>) -> Result<BTreeSet<Blob>, Error> {
+        // After a loss of power, a blob may be shorter.
+        blobs
+            .retain(|blob| !self.path_of(&blob.digest).metadata().is_ok_and(|file| file.len() == blob.bytes));
+        self.ensure_room(blobs.iter().map(|blob| blob.bytes.next_multiple_of(BLOCK_BYTES)).sum())?;
+        Ok(blobs)
+    }
+
+    /// Reads exactly the blob's length.
+    pub(super) fn add(&self, blob: Blob, from: impl Read) -> Result<(), Error> {
+        let partial = self.blobs().join("partial");
+        let copied = File::create(&partial).and_then(|file| copy_and_hash(from.take(blob.bytes), file));
+        if copied.map_err(Error::at(self.blobs()))? != blob {
+            return Err(Error::Changed);
+        }
+        replace::one_of_many(&partial, &self.path_of(&blob.digest)).map_err(Error::at(self.blobs()))
+    }
+
+    /// Takes those of `lacking` that are files of this server, and have not changed since they were listed.
+    pub(super) fn add_own(&self, own: &Listing, lacking: &mut BTreeSet<Blob>) -> Result<(), Error> {
+        for (path, entry) in &own.files {
+            let Some(blob) = entry.blob().filter(|blob| lacking.contains(blob)) else { continue };
+            let path = Path::new(OsStr::from_bytes(path));
+            let file = no_follow::open_path(path.parent().unwrap_or(path)).and_then(|parent| {
+                no_follow::open_file(&parent, path.file_name().unwrap_or_default().as_bytes())
+            });
+            match file.ok().flatten().map(|file| self.add(blob, file)) {
+                Some(Ok(())) => drop(lacking.remove(&blob)),
+                None | Some(Err(Error::Changed)) => {}
+                Some(Err(error)) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies this server's release, and returns the listing of the copy.
+    pub(super) async fn add_release(&self, mut own: Listing) -> Result<Blob, Error> {
+        let mut lacking = self.reserve(own.blobs())?;
+        self.add_own(&own, &mut lacking)?;
+        if !lacking.is_empty() {
+            return Err(Error::Changed);
+        }
+        for (name, image) in &mut own.images {
+            let (partial, (_, bytes)) =
+                (self.blobs().join("partial"), system::find_image(name).await?.ok_or(Error::Changed)?);
+            self.ensure_room(bytes)?;
+            system::save_image(name, &partial).await?;
+            let keep =
+                |blob: Blob| replace::one_of_many(&partial, &self.path_of(&blob.digest)).map(|()| blob);
+            let kept = File::open(&partial).and_then(|file| copy_and_hash(file, io::sink())).and_then(keep);
+            image.archive = Some(kept.map_err(Error::at(&partial))?);
+        }
+        let bytes = codec::encode(&own, LISTING_BYTES_MAX)?;
+        let listing = blob_of(&bytes);
+        self.add(listing, bytes.as_slice())?;
+        self.sync().map(|()| listing)
+    }
+
+    /// A damaged blob is deleted, so that the next sync fetches it again.
+    pub(super) fn copy_out(&self, blob: Blob, to: impl Write) -> io::Result<()> {
+        let path = self.path_of(&blob.digest);
+        if copy_and_hash(File::open(&path)?, to)? == blob {
+            return Ok(());
+        }
+        fs::remove_file(path)?;
+        Err(io::Error::new(ErrorKind::InvalidData, "its stored copy is damaged. Try again"))
+    }
+
+    pub(super) fn sync(&self) -> Result<(), Error> {
+        File::open(self.blobs())
+            .and_then(|blobs| Ok(rustix::fs::syncfs(blobs)?))
+            .map_err(Error::at(self.blobs()))
+    }
+
+    /// Deletes all that does not belong to this listing.
+    pub(super) fn keep_only(&self, listing: Option<Blob>) {
+        let content = listing.and_then(|listing| self.listing(listing).ok()).unwrap_or_default().blobs();
+        let kept = BTreeSet::from_iter(content.iter().chain(&listing).map(|blob| self.path_of(&blob.digest)));
+        for path in fs::read_dir(self.blobs()).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            if !kept.contains(&path) {
+                // What stays only takes room.
+                let _ = fs::remove_file(path);
+            }
+        }
+    }
+
+    fn ensure_room(&self, bytes: u64) -> Result<(), Error> {
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(self.blobs());
+        made.and_then(|()| disk::ensure_room(&File::open(self.blobs())?, bytes))
+            .map_err(Error::at(self.blobs()))
+    }
+
+    fn blobs(&self) -> PathBuf {
+        self.0.join("blobs")
+    }
+}
+
+pub(super) fn blob_of(bytes: &[u8]) -> Blob {
+    Blob { digest: Sha256::digest(bytes).into(), bytes: bytes.len().try_into().unwrap_or(u64::MAX) }
+}
+
+pub(super) fn copy_and_hash(mut from: impl Read, mut to: impl Write) -> io::Result<Blob> {
+    let (mut hash, mut bytes, mut buffer) = (Sha256::new(), 0, vec![0; BUFFER_BYTES]);
+    loop {
+        let length = from.read(&mut buffer)?;
+        if length == 0 {
+            return Ok(Blob { digest: hash.finalize().into(), bytes });
+        }
+        let (part, _) = buffer.split_at(length);
+        hash.update(part);
+        to.write_all(part)?;
+        bytes += u64::try_from(length).unwrap_or_default();
+    }
+}
