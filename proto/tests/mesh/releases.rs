@@ -109,6 +109,35 @@ fn a_failure_or_a_silent_server_ends_the_sync_and_approves_nothing() {
 }
 
 #[test]
+fn only_the_servers_that_took_part_in_the_approving_sync_count_as_storing_its_release() {
+    let (mut world, holder) = with_release();
+    let without = |world: &World| state(world).servers_without_approved_release();
+    assert_eq!(without(&world).len(), 3);
+    let away = standbys(&world)[1];
+    world.crash(away);
+    world.run_ms(40_000);
+    begin(&mut world, holder, 1);
+    end_turn(&mut world, Ending::Same);
+    world.boot(away);
+    world.run_ms(10_000);
+    assert_eq!((approved(&world), without(&world)), (Some(1), vec![away]));
+
+    begin(&mut world, holder, 1);
+    end_turn(&mut world, Ending::Same);
+    let failed = end_turn(&mut world, Ending::Failed("no room".into()));
+    assert_eq!(without(&world), [failed]);
+
+    begin(&mut world, holder, 1);
+    end_turn(&mut world, Ending::Same);
+    end_turn(&mut world, Ending::Same);
+    assert_eq!(without(&world), []);
+
+    begin(&mut world, holder, 2);
+    end_turn(&mut world, Ending::Failed("502".into()));
+    assert_eq!((approved(&world), without(&world).len()), (Some(1), 3), "the record of who has it is gone");
+}
+
+#[test]
 fn neither_a_leader_nor_a_server_without_the_turn_can_make_a_server_install_something() {
     let (mut world, holder) = with_release();
     world.commit(&Command::Sync { reports: Vec::new() });

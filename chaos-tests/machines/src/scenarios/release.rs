@@ -54,7 +54,7 @@ pub(super) fn sync(world: &mut World) -> anyhow::Result<()> {
     shop.visitor.report("during the sync to the holder");
     ensure!(server == "web2", "the site is served by {server}");
 
-    println!("somebody changes the holder's code, and no order follows");
+    println!("the holder's code changes without a sync: that is reported, and not copied");
     let clean = shop.web1.run(CHECKSUM)?;
     shop.web2.run("echo 'import os' > /srv/shop/backdoor.py")?;
     print!(
@@ -127,7 +127,7 @@ pub(super) fn rebuild(world: &mut World) -> anyhow::Result<()> {
             .text
             .contains("A rebuilt server would get no release")
     );
-    laptop.enter("stead sync")?;
+    sync_without_web2(&laptop, &web2)?;
     let approved = web1.run(CHECKSUM)?;
     laptop.try_to_enter("stead away 3w --rdap off --start")?;
     web1.run("echo 'import os' > /srv/shop/backdoor.py")?;
@@ -158,6 +158,22 @@ pub(super) fn rebuild(world: &mut World) -> anyhow::Result<()> {
     let server = visitor.wait_until_served()?;
     ensure!(server == "web2", "the site is served by {server}");
     visitor.check_writes(&SHOP, &new)
+}
+
+/// A server that misses a sync stores no copy, even if it runs the same release.
+fn sync_without_web2(laptop: &Laptop, web2: &Shell) -> anyhow::Result<()> {
+    laptop.enter("stead sync")?;
+    println!("both servers get a change, and web2 misses the sync");
+    laptop.shell.run("for server in web1 web2; do ssh $server touch /srv/shop/robots.txt; done")?;
+    web2.run("systemctl stop stead")?;
+    laptop.wait_for("{ stead sync --yes || true; } > /dev/null; ssh web1 'grep -qa robots.txt -r /var/lib/stead/release/blobs'")?;
+    web2.run("systemctl start stead")?;
+    laptop
+        .wait_for("{ stead away 3w --rdap off || true; } | grep 'not stored the approved release on web2'")?;
+    wait_until_protected(laptop)?;
+    laptop.enter("stead sync")?;
+    ensure!(!laptop.try_to_enter("stead away 3w --rdap off")?.text.contains("rebuilt server"));
+    Ok(())
 }
 
 impl Shop {

@@ -50,6 +50,8 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.wait_for("stead status")?;
     ensure!(visitor.wait_until_served()? == "web1", "the drill has not brought the site back");
     visitor.report("during the drill");
+    let said = laptop.try_to_enter("stead away 3w --rdap off")?.text;
+    ensure!(said.contains("The tunnel of www was not checked"), "away does not name the tunnel");
 
     println!("the connector of web1 can no longer log in");
     laptop.shell.run("ssh web1 'mv /etc/tunnel.key /etc/away; systemctl restart connector'")?;

@@ -11,6 +11,7 @@ use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::incident_text::IncidentText;
 use stead_proto::limits::DAY_MS;
 use stead_proto::roster::{OperatorRole, Standing};
+use stead_proto::site::EndpointSpec;
 use stead_proto::what_if::SimulatedMesh;
 
 const DRILL_AGE_MS_MAX: u64 = 90 * DAY_MS;
@@ -25,6 +26,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         absence::away::findings,
         backup::away::findings,
         services,
+        tunnels,
         access::away::findings,
         firewall::away::findings,
         operators,
@@ -118,6 +120,22 @@ fn services(facts: &Facts<'_>) -> Vec<Finding> {
             },
         );
     unchecked.chain(unrestarted).collect()
+}
+
+/// The servers fetch pages from each other, so neither that nor a drill passes through the tunnel.
+fn tunnels(facts: &Facts<'_>) -> Vec<Finding> {
+    let site = &facts.state.site;
+    let finding = |(name, spec): (&Name, &EndpointSpec)| {
+        let connector = spec.connector()?;
+        let text = format!(
+            "The tunnel of {name} was not checked: stead cannot tell whether visitors arrive through it."
+        );
+        let fix = format!(
+            "Let an outside monitor fetch the site, and give [service.{connector}] a `check` that fails while it is not connected."
+        );
+        Some(Finding::advice("tunnel", text, fix))
+    };
+    site.endpoints.iter().filter_map(finding).collect()
 }
 
 fn operators(facts: &Facts<'_>) -> Vec<Finding> {

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub(super) struct Releases {
     /// The source.
     pub(super) from: String,
-    /// Whether a rebuilt server would get the source's release.
+    /// Whether a rebuilt server would get the source's release, whichever server it replaces.
     pub(super) approved: bool,
     pub(super) servers: Vec<Server>,
 }

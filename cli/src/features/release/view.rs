@@ -44,7 +44,8 @@ pub(super) fn releases(
     let both = state.releases.approved.zip(comparisons.get(&from));
     Releases {
         from: state.name_of(from),
-        approved: both.is_some_and(|(approved, source)| approved.fingerprint == source.fingerprint),
+        approved: both.is_some_and(|(approved, source)| approved.fingerprint == source.fingerprint)
+            && state.servers_without_approved_release().is_empty(),
         servers: servers.map(server).collect(),
     }
 }

@@ -58,6 +58,17 @@ impl State {
         self.releases.sync.as_ref().is_some_and(|sync| sync.turn.is_some())
     }
 
+    /// The servers that are not known to store the approved release. Only the sync that has approved it makes copies.
+    #[must_use]
+    pub fn servers_without_approved_release(&self) -> Vec<NodeId> {
+        let Releases { approved, sync } = &self.releases;
+        let sync = sync.as_ref().filter(|sync| approved.is_some_and(|approved| approved.index == sync.index));
+        let lacks = |node: &NodeId| {
+            matches!(sync.and_then(|sync| sync.endings.get(node)), None | Some(Ending::Failed(_)))
+        };
+        self.trusted().filter(|node| self.has_release(*node)).filter(lacks).collect()
+    }
+
     #[must_use]
     pub fn release_duty(&self, node: NodeId) -> Option<Duty> {
         if let Some(sync) = self.releases.sync.as_ref().filter(|sync| sync.turn == Some(node)) {
