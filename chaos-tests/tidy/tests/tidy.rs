@@ -76,10 +76,16 @@ const PROTO_MAY_USE: [&str; 8] =
 
 /// What the agent does in one place.
 const ONE_WAY: [OneWay; 4] = [
-    // The others move directories.
+    // The others move directories, or so many files that their file system is synced once for all.
     OneWay {
         words: &["fs::rename("],
-        allowed_in: &["base/replace.rs", "storage/layout.rs", "mariadb/directory.rs"],
+        allowed_in: &[
+            "base/replace.rs",
+            "storage/layout.rs",
+            "mariadb/directory.rs",
+            "release/store.rs",
+            "release/swap.rs",
+        ],
         advice: "use base::replace",
     },
     // The others keep a process beyond any task: a companion, or an `nft` that owns a table.

@@ -7,7 +7,6 @@
 //!
 //! Deliberately absent: pass phrases. A server has to start while its operator is away.
 
-use rustix::rand::{GetRandomFlags, getrandom};
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -17,6 +16,8 @@ use std::path::{Path, PathBuf};
 use stead_proto::id::PublicKey;
 use stead_proto::sign::SecretKey;
 use zeroize::Zeroizing;
+
+use super::sys;
 
 const PREFIX: &str = "stead-secret-key-v1:";
 const HEX_DIGITS: usize = 64;
@@ -68,9 +69,7 @@ impl Identity {
     /// [`IdentityError::Random`].
     pub fn generate() -> Result<Self, IdentityError> {
         let mut seed = Zeroizing::new([0; 32]);
-        let filled = getrandom(seed.as_mut_slice(), GetRandomFlags::empty())
-            .map_err(|errno| IdentityError::Random(errno.into()))?;
-        assert_eq!(filled, seed.len(), "getrandom gives up to 256 bytes at once (getrandom(2))");
+        sys::fill_with_secret(seed.as_mut_slice()).map_err(IdentityError::Random)?;
         Ok(Self::from_seed(seed))
     }
 

@@ -49,11 +49,6 @@ pub(crate) fn volatile_link(path: &Path, target: &Path) -> io::Result<()> {
     fs::rename(replacement.temporary(), path)
 }
 
-/// Renames one of very many files. The caller syncs their file system once for all of them.
-pub(crate) fn one_of_many(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)
-}
-
 impl Replacement {
     /// For a file that only one process writes. The temporary name is fixed, so what a crash has left is used again.
     #[must_use]

@@ -12,6 +12,8 @@ use std::{
 use stead_proto::time::Instant;
 use tokio::io::{Interest, unix::AsyncFd};
 
+/// The priority of work that visitors do not wait for (nice(2)).
+pub(crate) const BACKGROUND_NICENESS: i32 = 10;
 /// `AF_PACKET` of `linux/socket.h`.
 const AF_PACKET: u16 = 17;
 /// Bytes of `struct sockaddr_ll` (`linux/if_packet.h`).
@@ -33,6 +35,19 @@ pub fn random() -> u64 {
         Ok(_) => u64::from_ne_bytes(bytes),
         Err(_) => now().as_ns(),
     }
+}
+
+/// Lets the calling thread yield to the agent's other work and to the application.
+pub(crate) fn lower_thread_priority() {
+    // On Linux, this concerns only the thread. Any process may lower its priority.
+    let _ = rustix::process::nice(BACKGROUND_NICENESS);
+}
+
+/// Up to 256 bytes that nobody can guess.
+pub(crate) fn fill_with_secret(bytes: &mut [u8]) -> io::Result<()> {
+    let filled = rustix::rand::getrandom(&mut *bytes, rustix::rand::GetRandomFlags::empty())?;
+    assert_eq!(filled, bytes.len(), "getrandom gives up to 256 bytes at once (getrandom(2))");
+    Ok(())
 }
 
 /// The address of a packet socket (packet(7)): one interface, one ethertype.

@@ -8,10 +8,10 @@ use tokio::task::JoinHandle;
 
 use super::error::Error;
 use crate::base::program;
+use crate::base::sys::BACKGROUND_NICENESS;
 
 /// The unit in which a dump is read and sent.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
-const NICENESS: i32 = 10;
 const OOM_SCORE: &str = "500";
 const LINE_BYTES_MAX: u64 = 1_024;
 /// Enough for the list of 50,000 snapshots.
@@ -30,7 +30,7 @@ impl Program {
         let mut running = program::Program::start(command).map_err(Error::Start)?;
         if let Some(id) = running.id() {
             // Both fail only if it has ended.
-            let _ = rustix::process::setpriority_pgrp(Some(id), NICENESS);
+            let _ = rustix::process::setpriority_pgrp(Some(id), BACKGROUND_NICENESS);
             let _ = std::fs::write(format!("/proc/{}/oom_score_adj", id.as_raw_nonzero()), OOM_SCORE);
         }
         let (output, errors) = running.stdout.take().zip(running.stderr.take()).expect("both are pipes");

@@ -32,13 +32,13 @@ use tokio::process::Command;
 use tokio::sync::mpsc;
 
 use super::Context;
+use crate::base::sys;
 use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
 use messages::{Answer, Question};
 use replica::Replica;
 
 /// How often a thread that has ended is noticed.
 const TICK: Duration = Duration::from_secs(1);
-const NICENESS: i32 = 10;
 /// An honest peer asks one question about each directory at a time.
 const ANSWERS_MAX: usize = DIRECTORIES_MAX * FILES_SERVERS_MAX;
 /// A file that changes while it is read makes `tar` exit with 1.
@@ -136,8 +136,7 @@ fn start(
     };
     let for_peers = shared.clone();
     let run = move || {
-        // On Linux, this concerns only the thread. Any process may lower its priority.
-        let _ = rustix::process::nice(NICENESS);
+        sys::lower_thread_priority();
         match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
             (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica, &home),
             (Ok(runtime), Shared::Sqlite(offer)) => sqlite::run(&job, &runtime, &offer, &home),

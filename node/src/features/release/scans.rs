@@ -17,7 +17,6 @@ use super::store::{Store, blob_of};
 use crate::base::sys;
 use crate::features::Context;
 
-const NICENESS: i32 = 10;
 /// After a scan, the next one waits as long as that took, up to this time.
 const REST_MAX: Duration = Duration::from_secs(5);
 
@@ -90,8 +89,7 @@ pub(super) async fn in_background<T: Send + 'static>(
 ) -> Result<T, Error> {
     let (sender, result) = oneshot::channel();
     let run = move || {
-        // On Linux, this concerns only the thread. Any process may lower its priority.
-        let _ = rustix::process::nice(NICENESS);
+        sys::lower_thread_priority();
         if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
             let _ = sender.send(runtime.block_on(work()));
         }

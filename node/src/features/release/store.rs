@@ -27,7 +27,7 @@ use stead_proto::limits::LISTING_BYTES_MAX;
 
 use super::{Error, system};
 use crate::base::text::hex;
-use crate::base::{disk, no_follow, replace};
+use crate::base::{disk, no_follow, replace, sys};
 
 const SALT: &str = "salt";
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -44,9 +44,7 @@ impl Store {
             return Ok(salt);
         }
         let mut salt = Digest::default();
-        File::open("/dev/urandom")
-            .and_then(|mut random| random.read_exact(&mut salt))
-            .map_err(Error::at("/dev/urandom"))?;
+        sys::fill_with_secret(&mut salt).map_err(Error::at(self.0.join(SALT)))?;
         self.set_salt(salt).map(|()| salt)
     }
 
@@ -102,7 +100,7 @@ impl Store {
         if copied.map_err(Error::at(self.blobs()))? != blob {
             return Err(Error::Changed);
         }
-        replace::one_of_many(&partial, &self.path_of(&blob.digest)).map_err(Error::at(self.blobs()))
+        fs::rename(&partial, self.path_of(&blob.digest)).map_err(Error::at(self.blobs()))
     }
 
     /// Takes those of `lacking` that are files of this server, and have not changed since they were listed.
@@ -134,8 +132,7 @@ impl Store {
                 (self.blobs().join("partial"), system::find_image(name).await?.ok_or(Error::Changed)?);
             self.ensure_room(bytes)?;
             system::save_image(name, &partial).await?;
-            let keep =
-                |blob: Blob| replace::one_of_many(&partial, &self.path_of(&blob.digest)).map(|()| blob);
+            let keep = |blob: Blob| fs::rename(&partial, self.path_of(&blob.digest)).map(|()| blob);
             let kept = File::open(&partial).and_then(|file| copy_and_hash(file, io::sink())).and_then(keep);
             image.archive = Some(kept.map_err(Error::at(&partial))?);
         }

@@ -23,8 +23,8 @@ use stead_proto::features::release::steps::Step;
 use super::Error;
 use super::accounts::Accounts;
 use super::store::{BLOCK_BYTES, Store};
+use crate::base::disk;
 use crate::base::no_follow::{self, is_absent, open_directory};
-use crate::base::{disk, replace};
 
 /// The staging directory at the top of a file system that does not have the agent's data.
 const STAGING: &str = ".stead-release";
@@ -200,7 +200,7 @@ impl Place {
     }
 
     fn rename_to(&self, to: &Self) -> io::Result<()> {
-        replace::one_of_many(&self.path(), &to.path())
+        fs::rename(self.path(), to.path())
     }
 
     fn path(&self) -> PathBuf {

@@ -279,8 +279,7 @@ impl fmt::Debug for BpfSynCounter {
 /// A random hash seed, so that an attacker cannot choose destinations that collide.
 fn seed() -> Result<u64, KernelError> {
     let mut bytes = [0; 8];
-    rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())
-        .map_err(std::io::Error::from)?;
+    sys::fill_with_secret(&mut bytes)?;
     Ok(u64::from_ne_bytes(bytes))
 }
 
