@@ -39,15 +39,15 @@ fn scene() -> (TestMesh, Spans) {
     (scene, spans)
 }
 
-/// A trace with spans from at least two nodes, of which one span matches `fits`.
-fn shared(spans: &Spans, fits: impl Fn(&Received) -> bool) -> Option<Vec<Received>> {
+/// A trace that fits, with spans from at least two nodes.
+fn shared(spans: &Spans, fits: impl Fn(&[Received]) -> bool) -> Option<Vec<Received>> {
     let mut traces = BTreeMap::<_, Vec<Received>>::new();
     for span in spans.lock().unwrap().iter() {
         traces.entry(span.trace.clone()).or_default().push(span.clone());
     }
     let nodes =
         |trace: &[Received]| trace.iter().map(|span| span.node.clone()).collect::<BTreeSet<_>>().len();
-    traces.into_values().find(|trace| trace.iter().any(&fits) && nodes(trace) >= 2)
+    traces.into_values().find(|trace| fits(trace) && nodes(trace) >= 2)
 }
 
 #[needs(root)]
@@ -56,7 +56,7 @@ fn a_takeover_and_a_command_each_form_one_trace_across_nodes() {
     let (mut scene, spans) = scene();
     let leader = scene.stage.until("a leader", DELIVERED_WITHIN, |stage| stage.leader()).unwrap();
     scene.commit((leader + 1) % 3, &Act::TryNotices).unwrap();
-    let is_order = |span: &Received| span.of("stead.act") == Some("try-notices");
+    let is_order = |trace: &[Received]| trace.iter().any(|span| span.of("stead.act") == Some("try-notices"));
     let order =
         scene.stage.until("an order's trace", DELIVERED_WITHIN, |_| shared(&spans, is_order)).unwrap();
     assert!(order.iter().all(|span| span.name == "order-committed"), "{order:#?}");
@@ -64,10 +64,13 @@ fn a_takeover_and_a_command_each_form_one_trace_across_nodes() {
     let holder = scene.stage.until_served().unwrap();
     let dead = scene.stage.players.get(holder).unwrap().name.to_string();
     scene.stage.kill_agent(holder).unwrap();
-    let is_takeover =
-        |span: &Received| span.name == "endpoint-taken" && span.node != dead && span.took_ms > 0;
-    let takeover = || shared(&spans, is_takeover).filter(|trace| trace.iter().all(|span| span.node != dead));
-    let takeover = scene.stage.until("a takeover's trace", DELIVERED_WITHIN, |_| takeover()).unwrap();
+    // The restarts of the agents have caused takeovers too, in which the dead one may have taken part.
+    let is_takeover = |trace: &[Received]| {
+        trace.iter().all(|span| span.node != dead)
+            && trace.iter().any(|span| span.name == "endpoint-taken" && span.took_ms > 0)
+    };
+    let takeover =
+        scene.stage.until("a takeover's trace", DELIVERED_WITHIN, |_| shared(&spans, is_takeover)).unwrap();
     println!("{takeover:#?}");
     let taken = takeover.iter().find(|span| span.name == "endpoint-taken").unwrap();
     // The lease is 350 ms, and was renewed a moment before.
