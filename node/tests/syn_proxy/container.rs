@@ -184,7 +184,7 @@ fn a_port_that_iptables_rules_publish_is_protected() {
     });
 }
 
-#[needs(root, "ip", "nft")]
+#[needs(release_tier, root, "ip", "nft")]
 #[test]
 fn a_handshake_with_a_container_survives_any_change_of_the_proxy() {
     for loose in ["1", "0"] {

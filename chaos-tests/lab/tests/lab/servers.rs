@@ -57,7 +57,7 @@ fn two_rented_servers_and_a_domain_take_the_commands_of_the_readme() {
     println!("the domain points to the other server after {took:?}");
 }
 
-#[needs(root, "nft", "sshd", "ssh-keygen", "named")]
+#[needs(release_tier, root, "nft", "sshd", "ssh-keygen", "named")]
 #[test]
 fn a_running_site_loses_no_request_to_a_wrong_check_a_missing_token_or_its_deployment() {
     walk(running_site_walk);

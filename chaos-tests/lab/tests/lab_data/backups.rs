@@ -132,7 +132,7 @@ fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
     });
 }
 
-#[needs(root, "pg_lsclusters", "restic")]
+#[needs(release_tier, root, "pg_lsclusters", "restic")]
 #[test]
 fn a_hostile_server_can_neither_delete_nor_poison_a_backup() {
     run(|lab| {
