@@ -313,6 +313,8 @@ fn alarms() -> Incidents {
 fn report(id: u64) -> Report {
     let services = if id == 3 { Vec::new() } else { vec![(name("web"), ServiceSeen::Healthy)] };
     Report {
+        progress: None,
+        routes: Vec::new(),
         from: NodeId(id),
         incarnation: 4,
         sequence: 77,

@@ -24,7 +24,7 @@ pub const LEASE: [(Rule, u64); 10] = [
 ];
 
 /// The rules without which a trial of the isolation quorum fails.
-pub const ISOLATION: [(Rule, u64); 10] = [
+pub const ISOLATION: [(Rule, u64); 11] = [
     (Rule::Threshold, 0),
     (Rule::Conclusive, 0),
     (Rule::Void, 6),
@@ -32,9 +32,10 @@ pub const ISOLATION: [(Rule, u64); 10] = [
     (Rule::Look, 0),
     (Rule::Abstain, 15),
     (Rule::Rebuttal, 4),
-    (Rule::Group, 6),
-    (Rule::Strikes, 2),
+    (Rule::Group, 24),
+    (Rule::Strikes, 5),
     (Rule::One, 199),
+    (Rule::Patience, 1),
 ];
 
 /// Schedules, and trials of each size, after which a search gives up.

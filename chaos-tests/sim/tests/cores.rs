@@ -7,7 +7,7 @@ use std::time::Duration;
 use stead_proto::marks::Mark;
 use stead_sim::cores::coverage::cover;
 use stead_sim::cores::state_growth::live;
-use stead_sim::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
+use stead_sim::cores::{Search, play, play_with_liar, run_with_restarts, run_with_rollbacks, search};
 use stead_sim::mesh::step_log::StepLog;
 use stead_test_attribute::needs;
 use stead_test_needs::is_long_run;
@@ -21,7 +21,7 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
     let within = Duration::from_secs(3_600);
     let seeds = if is_long_run() { 500 } else { 2 };
     let found =
-        search(&Search { seed: 1, seeds, lasts: LASTS, within }, |_| ()).expect("the search can start");
+        search(&Search { seed: 1, seeds, lasts: LASTS, within, play }, |_| ()).expect("the search can start");
     println!("{found:#?}");
     assert!(found.failures.is_empty(), "{:?}", found.failures);
     if !is_long_run() {
@@ -73,6 +73,19 @@ fn restarts_that_keep_their_leases_never_make_two_holders() {
     }
     println!("{} leases were kept", Mark::KeptForRestart.hits());
     assert!(Mark::KeptForRestart.hits() >= seeds);
+}
+
+#[test]
+fn a_liar_harms_no_honest_server_and_leaves_a_mesh_that_works() {
+    stead_proto::sign::mock::switch_on();
+    for seed in if is_long_run() { 1..=60 } else { 11..=11 } {
+        assert_eq!(
+            play_with_liar(seed, LASTS / 5, StepLog::default()).outcome.violation,
+            None,
+            "seed {seed}"
+        );
+    }
+    assert!(Mark::Quarantined.hits() > 0);
 }
 
 #[test]

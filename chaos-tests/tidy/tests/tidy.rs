@@ -94,6 +94,7 @@ const ONE_WAY: [OneWay; 4] = [
         allowed_in: &[
             "base/program.rs",
             "companion/handle.rs",
+            "companion/helper.rs",
             "kernel/owned_table.rs",
             "holding/dnat_override.rs",
         ],

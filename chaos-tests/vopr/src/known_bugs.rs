@@ -14,7 +14,7 @@ const CORE_RUNS: u64 = 300;
 const RUN_MINUTES: &str = "10";
 
 /// The bugs that need a whole mesh.
-const IN_MESHES: [(Bug, u64); 13] = [
+const IN_MESHES: [(Bug, u64); 17] = [
     (Bug::Mesh("ack-before-sync"), 2),
     (Bug::Mesh("vote-not-kept"), 2),
     (Bug::Mesh("wall-clock-lease"), 1),
@@ -28,6 +28,10 @@ const IN_MESHES: [(Bug, u64); 13] = [
     (Bug::Core("no-charter"), 7),
     (Bug::Core("no-neglect"), 312),
     (Bug::Core("no-copy"), 10_540),
+    (Bug::Core("no-own-word"), 4),
+    (Bug::Liar("no-proven-answer"), 1),
+    (Bug::Liar("no-insisting"), 1),
+    (Bug::Liar("no-proven-holder"), 12),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,8 @@ pub enum Bug {
     OldImage(&'static str),
     /// A rule of the core is off, and `vopr` is too slow for the runs needed; `cores` must find it.
     Core(&'static str),
+    /// The same for `cores --liar`.
+    Liar(&'static str),
 }
 
 /// Every bug, with its kept seed.
@@ -61,6 +67,7 @@ impl Bug {
             Self::Mesh(name) => (name.replace('-', " "), "vopr"),
             Self::OldImage(name) => (name.replace('-', " "), "vopr --old-image"),
             Self::Core(name) => (name.replace('-', " "), "cores"),
+            Self::Liar(name) => (name.replace('-', " "), "cores --liar"),
         }
     }
 
@@ -76,6 +83,7 @@ impl Bug {
             Self::Mesh(flaw) => search(&["vopr", "--minutes", RUN_MINUTES], flaw, RUNS),
             Self::OldImage(flaw) => search(&["vopr", "--old-image"], flaw, 0),
             Self::Core(flaw) => search(&["cores", "--minutes", RUN_MINUTES], flaw, CORE_RUNS),
+            Self::Liar(flaw) => search(&["cores", "--liar", "--minutes", "2"], flaw, CORE_RUNS),
         }
     }
 }

@@ -37,6 +37,7 @@ pub trait Surroundings {
     fn on_leaders_rejected(&mut self, node: NodeId);
     fn campaign(&mut self, node: NodeId, highest_term: u64);
     fn propose(&mut self, node: NodeId, proposal: u64, command: Box<Command>);
+    fn insist(&mut self, node: NodeId, leader: NodeId, command: Box<Command>);
     fn set_membership(&mut self, node: NodeId, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>);
     fn accept_term(&mut self, node: NodeId, term: u64, candidate: NodeId);
     fn rebuild(&mut self, node: NodeId);
@@ -73,8 +74,9 @@ pub fn carry_out(world: &mut impl Surroundings, node: NodeId, effect: Effect) {
             world.close_gate(node, serving.spec.address);
         }
         Effect::Forward(forwarding) => decided.forwarding = *forwarding,
+        Effect::Route(destinations) => decided.destinations = destinations,
         Effect::Isolate(member) => drop(decided.refused.insert(member.id)),
-        Effect::IsolateSelf => decided.quarantined = true,
+        Effect::IsolateSelf => decided.is_isolated = true,
         Effect::ResetDeadManTimer => {}
         Effect::Task(task) => run_task(world, node, task),
     }
@@ -100,6 +102,7 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
         }
         Task::Campaign { highest_term } => world.campaign(node, highest_term),
         Task::Propose { proposal, command } => world.propose(node, proposal, command),
+        Task::Insist { leader, command } => world.insist(node, leader, command),
         Task::SetMembership { voters, learners } => world.set_membership(node, voters, learners),
         Task::AcceptTerm { term, node: candidate } => world.accept_term(node, term, candidate),
         Task::ReloadState => world.rebuild(node),

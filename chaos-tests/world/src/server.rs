@@ -38,7 +38,9 @@ pub struct Decided {
     /// The nodes that it rejects as leader.
     pub rejected_leaders: BTreeSet<NodeId>,
     /// Whether it has isolated itself.
-    pub quarantined: bool,
+    pub is_isolated: bool,
+    /// Where it sends visitors as the token server.
+    pub destinations: BTreeMap<Name, stead_proto::site::tokens::Destination>,
     /// The address and epoch of each endpoint that it serves.
     pub serves: BTreeMap<Name, (IpAddr, Epoch)>,
     pub holding_page: bool,
@@ -86,7 +88,7 @@ impl Store {
     /// Starts a core as an agent does.
     pub fn launch(&mut self, launch: Launch) -> Mesh {
         let Launch { node, now, boot, term, durable, .. } = launch;
-        let own = Memory { incarnation: self.incarnation, term, durable, shared: 0 };
+        let own = Memory { incarnation: self.incarnation, term, durable, ..Memory::default() };
         self.incarnation += 1;
         let start = Start {
             me: node,
@@ -101,7 +103,7 @@ impl Store {
             seed: launch.seed,
             gate: GateSeen { rung: "simulated".into(), slack_ms: launch.slack_ms, shortfalls: Vec::new() },
             uplink: launch.uplink,
-            ready_when: launch.ready_when.at_start(own.incarnation),
+            ready_when: launch.ready_when.at_start(self.incarnation - 1),
             moved: launch.moved,
         };
         Mesh::new(now, start)

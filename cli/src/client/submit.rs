@@ -257,6 +257,8 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::Genesis(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Undo(_)
+            | Answer::TokenUsed(_)
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
@@ -358,6 +360,8 @@ mod tests {
                 | Request::Witness(_)
                 | Request::History(_)
                 | Request::Snapshots(_)
+                | Request::Undo(..)
+                | Request::UseToken(..)
                 | Request::Survey(_)
                 | Request::Inspect
                 | Request::Forecast

@@ -1,4 +1,4 @@
-//! `stead forwarder` and `stead relay`, which the agent starts.
+//! `stead forwarder`, `stead relay` and `stead helper`, which the agent starts.
 
 use crate::exit::{Exit, Failure};
 use clap::Args;
@@ -26,7 +26,21 @@ Examples:
 )]
 pub(super) struct RelayArgs;
 
-pub(super) fn run(name: &str, companion: fn() -> io::Result<()>) -> Result<Exit, Failure> {
+/// Read from the network without root; the agent starts this
+#[derive(Debug, Args)]
+#[command(
+    hide = true,
+    after_long_help = "\
+Examples:
+  stead status
+  stead inspect web1     # shows who listens on which port"
+)]
+pub(super) struct HelperArgs {
+    /// Its job
+    pub(super) kind: String,
+}
+
+pub(super) fn run(name: &str, companion: impl FnOnce() -> io::Result<()>) -> Result<Exit, Failure> {
     if io::stdin().is_terminal() {
         return Err(Failure::Failed(format!(
             "only the agent starts the {name}: `stead status` shows its state"

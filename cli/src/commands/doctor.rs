@@ -191,7 +191,8 @@ fn diagnose(
         if names.is_empty() { what } else { format!("{}: {what}", names.join(", ")) }
     };
     let todo: Vec<String> = todo.into_iter().map(line).collect();
-    let notes = crate::features::jobs::view::on_several_servers(agreement, inspections);
+    let mut notes = crate::features::jobs::view::on_several_servers(agreement, inspections);
+    notes.extend(view::tokens::advice(agreement));
     Some(Doctor { sound: todo.is_empty(), nodes, todo, notes })
 }
 

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Configure", &["apply", "sync", "site", "notify", "firewall", "database", "files", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "unprotect", "agent", "if-holder"]),
-    ("Hostile servers", &["inspect", "accept", "isolate", "readmit", "abuse-report"]),
+    ("Hostile servers", &["inspect", "accept", "isolate", "undo", "readmit", "abuse-report"]),
     ("Lost servers", &["what-if", "recover"]),
     ("Operators and monitoring", &["operator", "metrics"]),
 ];

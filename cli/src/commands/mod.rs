@@ -38,6 +38,7 @@ mod site;
 mod status;
 mod syn;
 mod try_checks;
+mod undo;
 mod unprotect;
 mod watch;
 mod what_if;
@@ -70,6 +71,7 @@ enum Command {
     Deploy(DeployArgs),
     Forwarder(companions::ForwarderArgs),
     Relay(companions::RelayArgs),
+    Helper(companions::HelperArgs),
     GuardJobs(jobs::command::GuardJobsArgs),
     IfHolder(jobs::command::IfHolderArgs),
     HostKey(host_key::HostKeyArgs),
@@ -96,6 +98,7 @@ enum Command {
     Isolate(isolate::IsolateArgs),
     Accept(integrity::command::AcceptArgs),
     Inspect(inspect::InspectArgs),
+    Undo(undo::UndoArgs),
     Readmit(admit::ReadmitArgs),
     Role(role::RoleArgs),
     WhatIf(what_if::WhatIfArgs),
@@ -135,6 +138,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Deploy(args) => deploy::run(args, global, output),
         Command::Forwarder(_) => companions::run("forwarder", stead_node::features::forwarding::run),
         Command::Relay(_) => companions::run("relay", stead_node::features::database::relay::run),
+        Command::Helper(args) => companions::run("helper", || stead_node::run_helper(&args.kind)),
         Command::GuardJobs(args) => jobs::command::guard_jobs(args),
         Command::IfHolder(args) => jobs::command::if_holder(args),
         Command::HostKey(args) => host_key::run(args),
@@ -160,6 +164,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Unprotect(args) => on_runtime(session()?.patient(), async |s| unprotect::run(s, args).await),
         Command::Isolate(args) => on_runtime(session()?, async |s| isolate::run(s, args).await),
         Command::Accept(args) => on_runtime(session()?, async |s| integrity::command::run(s, args).await),
+        Command::Undo(args) => on_runtime(session()?, async |s| undo::run(s, args).await),
         Command::Readmit(args) => {
             on_runtime(session()?, async |s| admit::run(s, &args.admit, Some(args.probation)).await)
         }

@@ -260,6 +260,21 @@ impl LabMesh {
         Ok(())
     }
 
+    /// Begins an absence of an hour, during which a flood isolates a server at once.
+    ///
+    /// # Errors
+    /// No leader took the command in time.
+    pub fn begin_absence(&mut self) -> anyhow::Result<()> {
+        let until_unix_ms = crate::words::now_unix_ms().saturating_add(3_600_000);
+        self.until("all nodes know of the absence", STARTUP_TIMEOUT, |mesh| {
+            let knows = |i| mesh.status(i).is_ok_and(|status| status.state.absence.is_some());
+            if !knows(mesh.leader()?) {
+                mesh.order(mesh.leader()?, Act::Away(Some(until_unix_ms))).ok()?;
+            }
+            (0..mesh.players.len()).all(knows).then_some(())
+        })
+    }
+
     /// An operator handle for use in another thread.
     #[must_use]
     pub fn operator_handle(&self) -> LabOperator {

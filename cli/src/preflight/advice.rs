@@ -56,7 +56,7 @@ pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
     found
 }
 
-/// Describes what an intruder can do with the token, which is stored on each server.
+/// Describes what an intruder can do with the token, on a server that has it.
 pub(super) fn token_risk(service: &str) -> Option<String> {
     let reach = match service {
         "cloudflare" => "change every record of the zone, including mail records",
@@ -68,7 +68,7 @@ pub(super) fn token_risk(service: &str) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("an intruder on a server gets the {service} token, which can {reach}"))
+    Some(format!("an intruder on a server that has the {service} token can {reach}"))
 }
 
 fn service_of(server: &Server) -> Option<&'static str> {

@@ -123,7 +123,8 @@ pub(super) struct Assembled {
 pub(super) async fn begin_incarnation(consensus: &Consensus) -> Result<Memory, AgentError> {
     let status = consensus.status();
     let incarnation = read_meta::<u64>(consensus, INCARNATION_KEY)?.unwrap_or_default();
-    let own = Memory { incarnation, term: status.vote_term, durable: consensus.known_log(), shared: 0 };
+    let own =
+        Memory { incarnation, term: status.vote_term, durable: consensus.known_log(), ..Memory::default() };
     let bytes = codec::encode(&(incarnation + 1), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
     let written = timeout(META_DEADLINE, consensus.meta_put(INCARNATION_KEY, &bytes)).await;
     written.map_err(|_| AgentError::Ended("a disk operation"))??;
@@ -157,8 +158,8 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
             key: parts.key,
             state: state.clone(),
             records: records_now,
-            own,
             incarnation: own.incarnation + 1,
+            own,
             memories: read_meta(&consensus, MEMORIES_KEY)?.unwrap_or_default(),
             stored_isolations: read_meta(&consensus, ISOLATIONS_KEY)?.unwrap_or_default(),
             election_timeout: parts.election_timeout,
@@ -225,7 +226,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     };
 
     tasks.spawn(inbox.run(parts.messages));
-    tasks.spawn(state_sync::round_trips(carrier, event_sender.clone()));
+    tasks.spawn(state_sync::round_trips(carrier.clone(), event_sender.clone()));
     tasks.spawn(state_sync::raft(consensus.clone(), clock, parts.election_timeout, event_sender.clone()));
     let (followed_sender, followed) = watch::channel(state);
     let newest = states.clone();
@@ -244,6 +245,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     tasks.spawn(persist::run(consensus.clone(), ISOLATIONS_KEY, newest_isolations));
     let worker = Worker {
         consensus,
+        carrier,
         events: event_sender,
         states: newest,
         joined,

@@ -111,6 +111,10 @@ impl Inbox {
             Ok(PeerRequest::Dump(frame)) => drop(self.dump_reads.try_send((from, frame.into(), reply))),
             Ok(PeerRequest::Files(frame)) => drop(self.file_reads.try_send((from, frame.into(), reply))),
             Ok(PeerRequest::Release(frame)) => drop(self.release_reads.try_send((from, frame.into(), reply))),
+            Ok(PeerRequest::Insist(command)) => {
+                let _ = self.events.try_send(Event::Insisted { from, command });
+                reply.send(Vec::new());
+            }
             Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
         }
     }

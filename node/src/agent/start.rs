@@ -69,6 +69,7 @@ struct Starting<'a> {
 pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentError> {
     let node = OwnNode::load(config)?;
     let listener = bind_admin_socket(&config.run_dir)?;
+    crate::companion::helper::enable(&config.run_dir);
     let directory = Directory::new(accepted_keys(&node.first_view()));
     let (lease_thread, network) = LeaseThread::start(config, &node, directory.clone()).await?;
     let replicated = node.replicate(config, &network.transport).await?;
@@ -132,6 +133,7 @@ impl Starting<'_> {
         let inputs = RoutingInputs {
             me,
             public: config.public.clone(),
+            data_dir: config.data_dir.clone(),
             states: self.states(),
             forwarding: forwarding.subscribe(),
             events: events.clone(),
@@ -173,7 +175,7 @@ impl Starting<'_> {
             overrides: replicated.overrides.clone(),
             states: self.states(),
             consensus: replicated.consensus.clone(),
-            own: replicated.own,
+            own: replicated.own.clone(),
             run_dir: config.run_dir.clone(),
             data_dir: config.data_dir.clone(),
             boot: boot_id()?,

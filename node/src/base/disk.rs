@@ -69,7 +69,30 @@ pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
 
 /// The free bytes on the disk of `path`, or `None` if that cannot be told.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
-    rustix::fs::statvfs(path).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    total_and_free_bytes(path).map(|[_, free]| free)
+}
+
+/// Fails if another user could put a link into a directory above `path`, and so have this process write elsewhere.
+pub(crate) fn ensure_own_parents(path: &Path) -> io::Result<()> {
+    let me = rustix::process::geteuid().as_raw();
+    let is_own = |file: Metadata| {
+        [0, me].contains(&file.uid()) && (file.is_symlink() || file.mode() & 0o1002 != 0o002)
+    };
+    let real = path.ancestors().skip(1).find_map(|above| above.canonicalize().ok()).unwrap_or_default();
+    let mut parents = path.ancestors().skip(1).chain(real.ancestors());
+    match parents.find(|above| above.symlink_metadata().is_ok_and(|file| !is_own(file))) {
+        Some(above) => Err(io::Error::other(format!(
+            "not only root can write to {}. Give it to root, or choose another path",
+            above.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The size of the disk of `path`, and how much of it is free.
+pub(crate) fn total_and_free_bytes(path: &Path) -> Option<[u64; 2]> {
+    let disk = rustix::fs::statvfs(path).ok()?;
+    Some([disk.f_blocks, disk.f_bavail].map(|blocks| blocks.saturating_mul(disk.f_frsize)))
 }
 
 /// Removes trees that another user has written. `rm` follows no link, and copes with any depth.
@@ -77,4 +100,22 @@ pub(crate) fn remove_command(paths: impl IntoIterator<Item = impl AsRef<OsStr>>)
     let mut command = Command::new("rm");
     command.args(["-rf", "--one-file-system", "--"]).args(paths);
     command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    #[test]
+    fn a_path_below_a_directory_that_others_can_write_is_refused_also_through_a_link() {
+        let top = tempfile::tempdir().unwrap();
+        let (open, link) = (top.path().join("open"), top.path().join("link"));
+        std::fs::create_dir_all(open.join("own")).unwrap();
+        symlink(open.join("own"), &link).unwrap();
+        let paths = [open.join("files"), link.join("new/files")];
+        assert!(paths.iter().all(|path| ensure_own_parents(path).is_ok()));
+        std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o777)).unwrap();
+        assert!(paths.iter().all(|path| ensure_own_parents(path).is_err()));
+    }
 }

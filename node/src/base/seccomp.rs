@@ -31,23 +31,25 @@ const AUDIT_ARCH: Option<u32> = if cfg!(target_arch = "x86_64") {
 type Row = (u16, u32, u8, u8);
 
 /// Denies new sockets other than TCP, new programs and io_uring.
-pub(crate) fn only_tcp_sockets() -> io::Result<[libc::sock_filter; 18]> {
+pub(crate) fn only_tcp_sockets() -> io::Result<[libc::sock_filter; 19]> {
     Ok(instructions([
         (LOAD, ARCHITECTURE, 0, 0),
-        (IF_EQUAL, AUDIT_ARCH.ok_or(io::ErrorKind::Unsupported)?, 0, 15),
+        (IF_EQUAL, AUDIT_ARCH.ok_or(io::ErrorKind::Unsupported)?, 0, 16),
         (LOAD, CALL, 0, 0),
-        (IF_AT_LEAST, X32, 13, 0),
-        (IF_EQUAL, number(libc::SYS_execve), 12, 0),
-        (IF_EQUAL, number(libc::SYS_execveat), 11, 0),
-        (IF_EQUAL, number(libc::SYS_io_uring_setup), 10, 0),
-        (IF_EQUAL, number(libc::SYS_socket), 0, 8),
+        (IF_AT_LEAST, X32, 14, 0),
+        (IF_EQUAL, number(libc::SYS_execve), 13, 0),
+        (IF_EQUAL, number(libc::SYS_execveat), 12, 0),
+        (IF_EQUAL, number(libc::SYS_io_uring_setup), 11, 0),
+        (IF_EQUAL, number(libc::SYS_socket), 0, 9),
         (LOAD, FAMILY, 0, 0),
         (IF_EQUAL, libc::AF_INET.cast_unsigned(), 1, 0),
-        (IF_EQUAL, libc::AF_INET6.cast_unsigned(), 0, 6),
+        (IF_EQUAL, libc::AF_INET6.cast_unsigned(), 0, 7),
         (LOAD, KIND, 0, 0),
         (AND, 0xf, 0, 0),
-        (IF_EQUAL, libc::SOCK_STREAM.cast_unsigned(), 0, 3),
+        (IF_EQUAL, libc::SOCK_STREAM.cast_unsigned(), 0, 4),
         (LOAD, PROTOCOL, 0, 0),
+        // The default of a stream is TCP.
+        (IF_EQUAL, 0, 1, 0),
         (IF_EQUAL, libc::IPPROTO_TCP.cast_unsigned(), 0, 1),
         (RETURN, libc::SECCOMP_RET_ALLOW, 0, 0),
         (RETURN, DENY, 0, 0),

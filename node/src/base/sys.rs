@@ -288,6 +288,7 @@ mod tests {
             rustix::thread::set_no_new_privs(true).unwrap();
             super::allow_only_tcp_sockets().unwrap();
             Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)).unwrap();
+            tokio::net::TcpSocket::new_v6().or_else(|_| tokio::net::TcpSocket::new_v4()).unwrap();
             for (domain, kind, protocol) in [
                 (Domain::IPV4, Type::RAW, Some(Protocol::TCP)),
                 (Domain::IPV6, Type::DGRAM, None),

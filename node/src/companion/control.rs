@@ -28,9 +28,14 @@ pub(crate) struct Setup {
 
 /// Call this only with the UDP port bound, which shows that no other companion uses the socket.
 pub(super) fn listen(run_dir: &Path, name: &str) -> io::Result<UnixListener> {
+    let listener = bind(run_dir, name)?;
+    listener.set_nonblocking(true).and_then(|()| UnixListener::from_std(listener))
+}
+
+pub(super) fn bind(run_dir: &Path, name: &str) -> io::Result<std::os::unix::net::UnixListener> {
     let path = path(run_dir, name);
     let _ = fs::remove_file(&path);
-    let listener = UnixListener::bind(&path)?;
+    let listener = std::os::unix::net::UnixListener::bind(&path)?;
     fs::set_permissions(path, Permissions::from_mode(0o600))?;
     Ok(listener)
 }

@@ -117,11 +117,17 @@ impl Running {
     }
 }
 
-async fn start(name: &str, setup: &Setup) -> io::Result<()> {
+/// This program with a subcommand.
+pub(super) fn command(name: &str) -> Command {
     let mut command = Command::new(PROGRAM);
     command.arg0("stead").arg(name).env_clear();
     sys::use_service_defaults(&mut command);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    command
+}
+
+async fn start(name: &str, setup: &Setup) -> io::Result<()> {
+    let mut child =
+        command(name).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let (mut input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
     tokio::spawn(async move { child.wait().await });
     input.write_all(&serde_json::to_vec(setup)?).await?;

@@ -138,7 +138,10 @@ impl Links {
     pub(crate) async fn admit(&self, handshake: Handshake) -> Option<(NodeId, Connection)> {
         let connection = timeout(HANDSHAKE_TIMEOUT, handshake.incoming).await.ok()?.ok()?;
         let (key, mut links) = (Tunnel::peer_key(&connection)?, self.links.borrow_mut());
-        let (node, link) = links.iter_mut().find(|(_, link)| link.contact.key == key)?;
+        // A peer can report another's key as its own, but its agent cannot connect from the other's address.
+        let from = connection.remote_address().ip().to_canonical();
+        let with_key = links.iter_mut().filter(|(_, link)| link.contact.key == key);
+        let (node, link) = with_key.min_by_key(|(_, link)| link.contact.at.ip() != from)?;
         link.inbound.replace(connection.clone()).iter().for_each(close);
         link.outbound.peer_is_up.notify_one();
         // The dialling side finishes its handshake before its key is checked. This tells it the result.

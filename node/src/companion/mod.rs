@@ -5,6 +5,7 @@
 
 pub(crate) mod control;
 pub(crate) mod handle;
+pub(crate) mod helper;
 pub(crate) mod links;
 pub(crate) mod sandbox;
 

@@ -14,6 +14,12 @@ const MEMORY_BYTES_MAX: u64 = 512 << 20;
 
 /// The process must have one thread.
 pub(crate) fn enter(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
+    give_up_root(name, user, kept)?;
+    crate::base::sys::allow_only_tcp_sockets().map_err(explain("restrict its system calls".into()))
+}
+
+/// The same without the filter.
+pub(crate) fn give_up_root(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
     restrict(name, user, kept).map_err(explain("give up root".into()))
 }
 
@@ -35,6 +41,5 @@ fn restrict(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
         None,
         CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },
     )?;
-    thread::set_no_new_privs(true)?;
-    crate::base::sys::allow_only_tcp_sockets()
+    Ok(thread::set_no_new_privs(true)?)
 }

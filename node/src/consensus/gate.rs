@@ -38,6 +38,8 @@ pub enum GateError {
     WrongVote { kind: &'static str, other: &'static str },
     #[error("the entries are not consecutive, or are newer than their leader")]
     Disorder,
+    #[error("entry {index} is named differently than in the log of this node")]
+    OtherHistory { index: u64 },
     #[error("the membership has too many or too few nodes")]
     Members,
     #[error("the membership in entry {index} does not follow from the previous one and the replicated state")]
@@ -91,6 +93,41 @@ pub(crate) fn request(
         }
         // They never reach openraft.
         Frame::Elected { .. } | Frame::Vouch { .. } | Frame::Image { .. } => Ok(()),
+    }
+}
+
+/// Compares the ids in an append with the local log, and returns the commit position that openraft may be given.
+///
+/// openraft takes any id up to the committed index for its own, and orders ids by term first. It checks neither in a release build. So
+/// a leader could move the commit position back or beyond the log, and the next start would purge committed entries.
+///
+/// `own` returns the id at an index, or `None` if that is purged or beyond the log.
+///
+/// # Errors
+/// [`GateError::OtherHistory`] if the leader contradicts a committed entry, or its own request.
+pub(crate) fn compare_with_log(
+    (prev, entries, commit): (Option<EntryId>, &[LogEntry], Option<EntryId>),
+    committed: Option<EntryId>,
+    own: impl Fn(u64) -> Option<EntryId>,
+) -> Result<Option<EntryId>, GateError> {
+    let sent = || prev.into_iter().chain(entries.iter().map(|entry| entry.id));
+    let contradicts = |id: &EntryId| {
+        committed.is_some_and(|committed| match id.index <= committed.index {
+            true => *id > committed || own(id.index).is_some_and(|own| own != *id),
+            false => *id < committed,
+        })
+    };
+    if let Some(id) = sent().chain(commit).find(contradicts) {
+        return Err(GateError::OtherHistory { index: id.index });
+    }
+    let (Some(commit), Some(last)) = (commit, sent().last()) else { return Ok(None) };
+    // If this log has `prev`, it equals the leader's up to there. If not, openraft ignores the commit position.
+    let follows = prev.is_none_or(|prev| own(prev.index) == Some(prev));
+    let known = sent().find(|id| id.index == commit.index).or_else(|| own(commit.index).filter(|_| follows));
+    match known {
+        _ if commit.index > last.index => Ok(Some(last)),
+        Some(known) if known != commit => Err(GateError::OtherHistory { index: commit.index }),
+        Some(_) | None => Ok(known),
     }
 }
 

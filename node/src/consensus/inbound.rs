@@ -80,6 +80,7 @@ impl Consensus {
     ) -> Result<Answer, HandleError> {
         // No other append may come between the validation and this append.
         let _turn = self.appending.lock().await;
+        let commit = self.check_ids(ballot, prev, &entries, commit).await?;
         let lists = self.check_members(prev, &entries).await?;
         let full = !entries.is_empty() && self.is_full(bytes);
         let refuse = full || lists == MembershipCheck::Unknown;
@@ -103,6 +104,29 @@ impl Consensus {
             (false, true) if !is_told => Err(HandleError::Busy),
             (false, _) => Ok(Answer::Append(answer)),
         }
+    }
+
+    /// See [`gate::compare_with_log`].
+    async fn check_ids(
+        &self,
+        ballot: Ballot,
+        prev: Option<EntryId>,
+        entries: &[LogEntry],
+        commit: Option<EntryId>,
+    ) -> Result<Option<EntryId>, HandleError> {
+        let known = self.raft.with_raft_state(|state| {
+            (Ballot::from(state.vote_ref()), state.committed.as_ref().map(EntryId::from))
+        });
+        let (vote, committed) = known.await.map_err(|_| HandleError::Stopped)?;
+        // The log of a former leader may differ. openraft refuses it by its vote, and that answer makes it step down.
+        if ballot < vote {
+            return Ok(None);
+        }
+        gate::compare_with_log((prev, entries, commit), committed, |index| self.source.log.id_at(index))
+            .map_err(|error| {
+                tracing::warn!(leader = ballot.node, %error, "refused entries from the leader");
+                error.into()
+            })
     }
 
     async fn vote(&self, ballot: Ballot, last: Option<EntryId>) -> Result<Answer, HandleError> {

@@ -115,6 +115,13 @@ impl LogStore {
         self.extent().purged
     }
 
+    /// The id of the entry at `index`; `None` if that is beyond the log, purged before the last one, or unreadable.
+    pub(super) fn id_at(&self, index: u64) -> Option<EntryId> {
+        let Extent { purged, last } = self.extent();
+        let stored = || Some(self.entries(index, index.saturating_add(1), 0).ok()?.first()?.id);
+        last.into_iter().chain(purged).find(|id| id.index == index).or_else(stored)
+    }
+
     /// Bytes appended since the last call.
     pub(super) fn take_appended_bytes(&self) -> u64 {
         self.appended_bytes.swap(0, Ordering::Relaxed)
@@ -236,7 +243,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
         let committed: Option<EntryId> =
             self.read_raft_meta(COMMITTED).map_err(|error| StorageIOError::read(&error))?;
-        Ok(committed.map(LogId::from))
+        // openraft would purge the log up to a position that it does not have. The leader tells the right one again.
+        let purged = self.purged();
+        let is_in_log = |id: &EntryId| Some(*id) <= purged || self.id_at(id.index) == Some(*id);
+        Ok(committed.filter(is_in_log).map(LogId::from))
     }
 
     async fn append<I>(

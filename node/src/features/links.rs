@@ -31,6 +31,7 @@ pub(crate) struct Links {
     // From a feature to the error page, and to the answers for operators.
     pub(crate) tls_keys: TlsKeys,
     pub(crate) snapshots: Catalog,
+    pub(crate) token_uses: super::certificates::TokenUses,
     pub(crate) findings: Findings,
     pub(crate) comparisons: super::release::Requests,
     /// One part of the status for each file that the site names and this server lacks.

@@ -23,20 +23,22 @@
 
 mod dnat_override;
 mod page;
+mod process;
 mod server;
 mod steer;
 mod tls;
 
 pub use crate::base::http_request::HEAD_BYTES_MAX;
+pub(crate) use page::{ChosenBy, Response, Responses, document, escape};
 pub use page::{Page, RETRY_AFTER_S};
-pub(crate) use page::{Responder, Response, document, escape};
+pub(crate) use process::run_helper;
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX};
-pub use tls::TlsKeys;
+pub(crate) use tls::certified_key;
+pub use tls::{Pem, TlsKeys};
 
 use crate::kernel::KernelError;
 use crate::log_events;
 use dnat_override::DnatOverride;
-use server::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -47,6 +49,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use stead_proto::site::TLS_PORTS;
 use steer::{PortAction, Steering};
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -87,6 +90,8 @@ pub enum HoldingError {
     },
     #[error("cannot listen on {at}: {source}")]
     Listen { at: SocketAddr, source: io::Error },
+    #[error("cannot start its server: {0}")]
+    Start(io::Error),
     #[error("cannot open /proc/thread-self/ns/net: {0}: mount /proc for the agent")]
     Namespace(io::Error),
 }
@@ -117,8 +122,8 @@ pub async fn serve_with_tls(
     page: &Page,
     keys: &TlsKeys,
 ) -> Result<HoldingPage, HoldingError> {
-    let tls = keys.acceptor();
-    let closed: &[u16] = if tls.is_some() { &[] } else { &TLS_PORTS };
+    let has_tls = !keys.is_empty();
+    let closed: &[u16] = if has_tls { &[] } else { &TLS_PORTS };
     let address = address.to_canonical();
     let ports: BTreeSet<u16> = ports.iter().copied().collect();
     if ports.len() > PORTS_MAX {
@@ -139,12 +144,12 @@ pub async fn serve_with_tls(
         dnat_override: None,
         servers: JoinSet::new(),
         served: Arc::default(),
-        has_tls: tls.is_some(),
+        has_tls,
     };
-    let answer = page.responder();
+    let (_, responses) = watch::channel(Arc::new(page.responses()));
     for listener in listeners {
-        let (answer, served) = (answer.clone(), holding.served.clone());
-        holding.servers.spawn(server::serve(listener, tls.clone(), answer, served));
+        let server = process::start(listener, keys.clone(), responses.clone(), holding.served.clone()).await;
+        holding.servers.spawn(server.map_err(HoldingError::Start)?);
     }
     // This takes a moment, so the servers start first.
     holding.dnat_override = DnatOverride::start(address, &ports).await.unwrap_or_else(|error| {
@@ -159,12 +164,12 @@ pub async fn serve_with_tls(
 }
 
 /// A server for other prepared responses, on a port of its own. It stops when it is dropped.
-pub(crate) fn serve_at(
+pub(crate) async fn serve_at(
     at: SocketAddr,
     keys: &TlsKeys,
-    answer: Responder,
+    responses: watch::Receiver<Arc<Responses>>,
 ) -> io::Result<impl Future<Output = ()> + use<>> {
-    Ok(server::serve(listen(at).and_then(Listener::new)?, keys.acceptor(), answer, Arc::default()))
+    process::start(listen(at)?, keys.clone(), responses, Arc::default()).await
 }
 
 impl HoldingPage {
@@ -176,6 +181,11 @@ impl HoldingPage {
     #[must_use]
     pub const fn has_tls(&self) -> bool {
         self.has_tls
+    }
+
+    /// Whether one of its helpers has ended since the last call.
+    pub fn has_failed(&mut self) -> bool {
+        self.servers.try_join_next().is_some()
     }
 
     /// How many visits were answered.
@@ -194,7 +204,7 @@ impl HoldingPage {
     }
 }
 
-type Steered = Result<(Steering, Listener), KernelError>;
+type Steered = Result<(Steering, TcpListener), KernelError>;
 
 /// The outer error is fatal. After the inner error the caller falls back to binding.
 async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result<Steered, HoldingError> {
@@ -214,15 +224,11 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result
         let steering = Steering::attach(address, &actions, &listener, &namespace)?;
         Ok::<_, KernelError>((steering, listener))
     });
-    let steered = match timeout(STEER_TIME_MAX, loading).await {
+    Ok(match timeout(STEER_TIME_MAX, loading).await {
         Ok(Ok(steered)) => steered,
         Ok(Err(crash)) => Err(KernelError::Io(crash.into())),
         Err(_) => Err(KernelError::Slow),
-    };
-    Ok(steered.and_then(|(steering, listener)| {
-        let listener = Listener::new(listener)?;
-        Ok((steering, listener))
-    }))
+    })
 }
 
 fn bind(
@@ -230,11 +236,10 @@ fn bind(
     ports: &BTreeSet<u16>,
     closed: &[u16],
     why: &str,
-) -> Result<Vec<Listener>, HoldingError> {
+) -> Result<Vec<TcpListener>, HoldingError> {
     let bind_one = |port: &u16| {
         let at = SocketAddr::new(address, *port);
-        let listener = listen(at).and_then(Listener::new);
-        listener.map_err(|source| {
+        listen(at).map_err(|source| {
             if source.kind() == io::ErrorKind::AddrInUse {
                 HoldingError::PortTaken { port: *port, why: why.to_owned() }
             } else {

@@ -4,8 +4,8 @@
 //! is always escaped.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use stead_proto::limits::TEXT_BYTES_MAX;
 use stead_proto::site::holding::Translation;
 
@@ -45,35 +45,50 @@ impl Default for Page {
 
 impl Page {
     /// Answers every request with the page, in the visitor's language if there is a translation.
-    pub(super) fn responder(&self) -> Responder {
+    pub(super) fn responses(&self) -> Responses {
         let vary = if self.translations.is_empty() { "" } else { "Vary: Accept-Language\r\n" };
         let headers = format!("Retry-After: {}\r\nCache-Control: no-store\r\n{vary}", self.retry_after_s);
-        let response = |page: &Self| {
-            Arc::new(Response::new("503 Service Unavailable", &headers, "text/html", &html(page)))
-        };
-        let default = response(self);
-        let mut all = BTreeMap::from([(self.language.clone(), default.clone())]);
+        let response =
+            |page: &Self| Response::new("503 Service Unavailable", &headers, "text/html", &html(page));
+        let mut named = BTreeMap::from([(self.language.clone(), response(self))]);
         for (language, Translation { title, message }) in self.translations.clone() {
-            all.insert(language.clone(), response(&Self { title, message, language, ..Self::default() }));
+            named.insert(language.clone(), response(&Self { title, message, language, ..Self::default() }));
         }
-        Arc::new(move |request| {
-            request
-                .language(all.keys().map(String::as_str))
-                .and_then(|language| all.get(language))
-                .unwrap_or(&default)
-                .clone()
-        })
+        Responses { by: ChosenBy::Language, named, other: response(self) }
     }
 }
 
-/// Chooses the response to a request.
-pub(crate) type Responder = Arc<dyn Fn(&Head) -> Arc<Response> + Send + Sync>;
+/// All that a server can answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Responses {
+    pub(crate) by: ChosenBy,
+    pub(crate) named: BTreeMap<String, Response>,
+    pub(crate) other: Response,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ChosenBy {
+    #[default]
+    Language,
+    /// The last part of the path, so that a web server may pass on any prefix.
+    FileName,
+}
 
 /// A response as it goes over the wire.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Response {
-    head: Vec<u8>,
-    whole: Vec<u8>,
+    head: String,
+    whole: String,
+}
+
+impl Responses {
+    pub(super) fn to(&self, request: &Head) -> &Response {
+        let name = match self.by {
+            ChosenBy::Language => request.language(self.named.keys().map(String::as_str)),
+            ChosenBy::FileName => request.path().rsplit('/').next(),
+        };
+        name.and_then(|name| self.named.get(name)).unwrap_or(&self.other)
+    }
 }
 
 impl Response {
@@ -87,20 +102,19 @@ impl Response {
              Connection: close\r\n\
              \r\n",
             body.len(),
-        )
-        .into_bytes();
-        let whole = [head.as_slice(), body.as_bytes()].concat();
+        );
+        let whole = [head.as_str(), body].concat();
         Self { head, whole }
     }
 
     /// For GET and whatever else a client may send.
     pub(super) fn whole(&self) -> &[u8] {
-        &self.whole
+        self.whole.as_bytes()
     }
 
     /// For HEAD (RFC 9110 §9.3.2): the same without the page.
     pub(super) fn head(&self) -> &[u8] {
-        &self.head
+        self.head.as_bytes()
     }
 }
 

@@ -6,7 +6,8 @@
 //!
 //! Deliberately absent: keep-alive, and request bodies.
 
-use super::page::Responder;
+use super::page::Responses;
+use super::tls::TlsKeys;
 use crate::base::http_request::Head;
 use socket2::SockRef;
 use std::collections::VecDeque;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -59,10 +61,11 @@ impl Drop for Listener {
 /// Serves until it is dropped, which also ends every connection.
 pub(super) async fn serve(
     listener: Listener,
-    tls: Option<TlsAcceptor>,
-    answer: Responder,
+    keys: TlsKeys,
+    responses: watch::Receiver<Arc<Responses>>,
     served: Arc<AtomicU64>,
 ) {
+    let acceptor = keys.acceptor();
     let mut clients = JoinSet::new();
     let mut by_age: VecDeque<AbortHandle> = VecDeque::new();
     loop {
@@ -79,7 +82,8 @@ pub(super) async fn serve(
         if by_age.len() >= CLIENTS_MAX {
             by_age.pop_front().inspect(AbortHandle::abort);
         }
-        let (tls, answer, served) = (tls.clone(), answer.clone(), served.clone());
+        let (tls, answer, served) =
+            (Some(acceptor.clone()).filter(|_| !keys.is_empty()), responses.borrow().clone(), served.clone());
         by_age.push_back(clients.spawn(async move {
             if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, visit(stream, tls, &answer)).await {
                 served.fetch_add(1, Ordering::Relaxed);
@@ -89,7 +93,7 @@ pub(super) async fn serve(
 }
 
 /// Whether the answer was sent.
-async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Responder) -> io::Result<bool> {
+async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Responses) -> io::Result<bool> {
     let mut first = [0];
     match tls {
         Some(tls) if stream.peek(&mut first).await? == 1 && first == [HANDSHAKE] => {
@@ -100,9 +104,9 @@ async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Responder) 
     }
 }
 
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Responder) -> io::Result<bool> {
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Responses) -> io::Result<bool> {
     let Some(head) = Head::read(&mut stream).await? else { return Ok(false) };
-    let answer = answer(&head);
+    let answer = answer.to(&head);
     stream.write_all(if head.is_head() { answer.head() } else { answer.whole() }).await?;
     stream.shutdown().await?;
     let _ = timeout(DRAIN_TIME_MAX, drain(&mut stream)).await;

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use serde::{Deserialize, Serialize};
 use stead_proto::features::certificates::spec::covers;
 use stead_proto::id::Name;
 use tokio::sync::watch;
@@ -19,13 +21,56 @@ pub struct TlsKeys(watch::Sender<BTreeMap<Name, Entry>>);
 
 #[derive(Debug)]
 struct Entry {
-    hosts: Vec<String>,
+    pem: Pem,
     key: Arc<CertifiedKey>,
 }
 
+/// One certificate as text.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Pem {
+    pub hosts: Vec<String>,
+    pub chain: String,
+    pub key: String,
+}
+
+impl std::fmt::Debug for Pem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.hosts.fmt(f)
+    }
+}
+
+/// `None` unless the key belongs to the chain.
+pub(crate) fn certified_key(chain_pem: &str, key_pem: &str) -> Option<CertifiedKey> {
+    let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<_, _>>().ok()?;
+    CertifiedKey::from_der(
+        chain,
+        PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).ok()?,
+        &ciphers::provider(),
+    )
+    .ok()
+}
+
 impl TlsKeys {
-    pub fn insert(&self, name: Name, hosts: Vec<String>, key: Arc<CertifiedKey>) {
-        self.0.send_modify(|all| drop(all.insert(name, Entry { hosts, key })));
+    /// Ignores one that cannot be read.
+    pub fn insert(&self, name: Name, pem: Pem) {
+        if let Some(key) = certified_key(&pem.chain, &pem.key) {
+            self.0.send_modify(|all| drop(all.insert(name, Entry { pem, key: key.into() })));
+        }
+    }
+
+    pub(super) fn all(&self) -> BTreeMap<Name, Pem> {
+        self.0.borrow().iter().map(|(name, entry)| (name.clone(), entry.pem.clone())).collect()
+    }
+
+    pub(super) fn replace_all(&self, all: BTreeMap<Name, Pem>) {
+        self.0.send_modify(BTreeMap::clear);
+        all.into_iter().for_each(|(name, pem)| self.insert(name, pem));
+    }
+
+    /// Ends at the first change after this call.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.0.subscribe();
+        async move { drop(changes.changed().await) }
     }
 
     pub fn remove(&self, name: &Name) {
@@ -37,14 +82,11 @@ impl TlsKeys {
         self.0.borrow().is_empty()
     }
 
-    pub(super) fn acceptor(&self) -> Option<TlsAcceptor> {
-        if self.is_empty() {
-            return None;
-        }
+    pub(super) fn acceptor(&self) -> TlsAcceptor {
         let config = ServerConfig::builder_with_provider(ciphers::provider())
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for every version");
-        Some(Arc::new(config.with_no_client_auth().with_cert_resolver(Arc::new(self.clone()))).into())
+        Arc::new(config.with_no_client_auth().with_cert_resolver(Arc::new(self.clone()))).into()
     }
 }
 
@@ -52,7 +94,7 @@ impl ResolvesServerCert for TlsKeys {
     /// A client that names no known host gets the first certificate.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let (all, host) = (self.0.borrow(), hello.server_name().unwrap_or_default());
-        let named = all.values().find(|entry| entry.hosts.iter().any(|pattern| covers(pattern, host)));
+        let named = all.values().find(|entry| entry.pem.hosts.iter().any(|pattern| covers(pattern, host)));
         named.or_else(|| all.values().next()).map(|entry| entry.key.clone())
     }
 }

@@ -7,6 +7,7 @@
 //! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 
 mod certificate;
+mod delegated;
 mod ssh;
 mod ssh_login;
 mod ssh_packet;
@@ -26,6 +27,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::service::{dial, http};
+pub(crate) use delegated::answer_in_helper;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,15 +35,15 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run_check(check: ExternalCheck) -> ExternalCheckResult {
     match check {
         ExternalCheck::Ssh { node, at, known } => {
-            let (shown, at) = ssh_server(&at, known).await;
+            let (shown, at) = delegated::ssh_server(at, known).await;
             ExternalCheckResult::Ssh { node, shown, at }
         }
         ExternalCheck::Front { endpoint, holder, at, question } => {
-            let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
+            let shown = delegated::front(at, question).await;
             ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
         }
         ExternalCheck::Peer { endpoint, node, at, question } => {
-            let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
+            let shown = delegated::front(at, question).await;
             ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
         }
     }

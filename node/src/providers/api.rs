@@ -11,7 +11,8 @@ use serde_json::Value;
 use ureq::http::{Method, Request, StatusCode, request::Builder};
 use zeroize::Zeroizing;
 
-use crate::base::{secret_file, web};
+use super::exchange::exchange;
+use crate::base::secret_file;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// A page of records is far below this.
@@ -48,7 +49,7 @@ impl From<secret_file::Error> for Failure {
 /// An authenticated client for one service.
 #[derive(Debug)]
 pub(crate) struct Api {
-    agent: ureq::Agent,
+    within: Duration,
     /// The service's name in messages.
     name: &'static str,
     url: String,
@@ -122,7 +123,7 @@ impl Api {
             return Err(Failure::Refused(format!("{url} would get the token in clear text: use https://")));
         }
         Ok(Self {
-            agent: web::client(within),
+            within,
             name,
             url: url.into(),
             token_file: token_file.into(),
@@ -149,7 +150,7 @@ impl Api {
             .uri(format!("{}{path}", self.url))
             .header("accept", "application/json");
         let request = self.credentials.sign(request, body.as_ref().map_or("", |(_, body)| body));
-        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX)
+        let (status, text) = exchange(self.within, request, body, ANSWER_BYTES_MAX)
             .map_err(|error| transient(error.to_string()))?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
         let body = body.map_err(|_| transient(format!("the response ({status}) is not JSON")))?;

@@ -10,8 +10,8 @@ use ureq::http::{Method, Request, StatusCode};
 use zeroize::Zeroizing;
 
 use crate::api::{Failure, is_safe, setting};
+use crate::base::secret_file;
 use crate::base::text::hex;
-use crate::base::{secret_file, web};
 
 const TIMEOUT: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
@@ -19,7 +19,6 @@ const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 /// An authenticated client for one AWS service.
 #[derive(Debug)]
 pub(crate) struct Aws {
-    agent: ureq::Agent,
     url: String,
     scope: Scope,
     key: Key,
@@ -62,8 +61,8 @@ impl Aws {
         }
         let text = secret_file::read(file)?;
         let key = Key::parse(file, &text)?;
-        let (agent, scope) = (web::client(TIMEOUT), Scope { service, region: region.into() });
-        Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
+        let scope = Scope { service, region: region.into() };
+        Ok(Self { url: url.trim_end_matches('/').into(), scope, key })
     }
 
     /// `query` must be sorted by key.
@@ -103,7 +102,7 @@ impl Aws {
             .header("x-amz-date", &time)
             .header("authorization", authorization);
         let body = (!body.is_empty()).then_some(("application/xml", body));
-        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX)
+        let (status, text) = super::exchange::exchange(TIMEOUT, request, body, ANSWER_BYTES_MAX)
             .map_err(|error| transient(error.to_string()))?;
         // IAM sends no XML declaration.
         if !text.trim_start().starts_with("<?xml") && !text.contains("xmlns=\"https://iam.amazonaws.com/") {

@@ -3,6 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod aws;
 pub mod dns;
+pub(crate) mod exchange;
 pub mod floating;
 pub(crate) mod hetzner;
 pub mod rdap;

@@ -62,7 +62,7 @@ pub fn registration(registries_url: &str, host: &str) -> Result<Registration, Er
 /// `None` if there is no such object.
 fn get(url: &str) -> Result<Option<Value>, Error> {
     let request = Request::get(url).header("accept", "application/rdap+json, application/json");
-    match web::exchange(&web::client(WITHIN), request, None, ANSWER_BYTES_MAX)? {
+    match super::exchange::exchange(WITHIN, request, None, ANSWER_BYTES_MAX)? {
         (StatusCode::OK, text) => serde_json::from_str(&text).map(Some).map_err(|_| Error::NotJson),
         (StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST, _) => Ok(None),
         (status, _) => Err(Error::Status(status)),

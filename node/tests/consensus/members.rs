@@ -157,3 +157,46 @@ async fn an_elected_leader_cannot_rewrite_committed_entries() {
         "the log on disk is unchanged too"
     );
 }
+
+/// openraft checks these ids only in a debug build, so `.ci/release` runs this test in a release build too.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_elected_leader_cannot_move_the_commit_position_back_or_beyond_the_log() {
+    let mut cluster = Cluster::of(3, Compaction::default()).await;
+    cluster.elect(1).await;
+    cluster.write(1, "one").await;
+    let old = cluster.node(1).status().term;
+    cluster.succeed(1, 2).await;
+    for command in ["two", "three"] {
+        cluster.write(2, command).await;
+    }
+    cluster.agree().await;
+    let (term, index) = cluster.node(2).status().last_log.unwrap();
+    let (ballot, last, early) = ((term, 2, true), (term, 2, index), (term, 2, 1));
+    let entry = |id| vec![(id, Payload::Command(b"another past".to_vec()))];
+    let lies = [
+        (Some(early), vec![], Some(early)),
+        (Some(last), vec![], Some(early)),
+        (Some(last), vec![], Some((old, 1, index + 500))),
+        (Some((old, 1, index)), entry((old, 1, index + 1)), Some((old, 1, index + 1))),
+        (None, entry((term, 2, 0)), Some((term, 2, 0))),
+    ];
+    for (prev, entries, commit) in lies {
+        let refused =
+            cluster.node(3).handle(2, &bytes(&Forged::Append { ballot, prev, entries, commit })).await;
+        assert!(
+            matches!(refused, Err(HandleError::Gate(GateError::OtherHistory { .. }))),
+            "{prev:?}, {commit:?}: {refused:?}"
+        );
+    }
+    let ahead =
+        Forged::Append { ballot, prev: Some(last), entries: vec![], commit: Some((term, 2, index + 500)) };
+    cluster.node(3).handle(2, &bytes(&ahead)).await.unwrap();
+    cluster.kill(3);
+    cluster.start(3).await;
+    cluster.write(2, "four").await;
+    cluster.agree().await;
+    assert_eq!(
+        cluster.ledgers[&3].commands(),
+        ["one", "two", "three", "four"].map(|command| command.as_bytes().to_vec())
+    );
+}

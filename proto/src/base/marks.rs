@@ -58,6 +58,8 @@ marks! {
     /// Accusations were dropped because their sender was isolated.
     WitnessIsolated,
     /// A node learned of its own isolation and stopped.
+    IsolatedItself,
+    /// A quarantine began or ended.
     Quarantined,
     /// A server that was restored from an old image rejoined.
     Rejoined,

@@ -105,6 +105,18 @@ pub enum Rule {
     JobsWait,
     /// A server says that it is idle only by a look that followed its last permit.
     JobsStopped,
+
+    // Hostile servers.
+    /// P3: a node believes only an answer that it has signed itself.
+    ProvenAnswer,
+    /// P12: a follower waits for every entry that is due.
+    Insist,
+    /// P16: a flood that the kernel holds isolates only if it lasts or returns.
+    Patience,
+    /// P16: a quarantine needs every accuser to have the accused's own word.
+    OwnWord,
+    /// P17: the token server routes to a holder only on the promises of a majority.
+    ProvenHolder,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.

@@ -72,6 +72,20 @@ pub enum EvidenceKind {
 }
 
 impl EvidenceKind {
+    /// Whether the accused has reported this about itself, which justifies a quarantine.
+    #[must_use]
+    pub const fn is_own_word(self) -> bool {
+        match self {
+            Self::Contradiction { .. }
+            | Self::Confession { .. }
+            | Self::AccessChanged
+            | Self::FilesChanged => true,
+            Self::AtHome | Self::Probed(_) | Self::Flooded { .. } | Self::Silence | Self::Withholding => {
+                false
+            }
+        }
+    }
+
     /// Whether this evidence requires the key or session of the accused. An attacker on the network path can
     /// forge the other kinds: by answering for its addresses, spoofing them, or dropping every packet longer
     /// than a lease message. A changed access counts as forgeable, because operators cause it on many servers at once.

@@ -16,6 +16,7 @@
 //! | enough only if missing reports count | challenge the node; accuse after two seconds without an answer |
 //! | enough, but this node is unhealthy, half the mesh looks faulty, or another case goes first | wait |
 //! | only forgeable evidence | ask to demote, never to isolate ([`accusation::suffices`]) |
+//! | only a flood that has neither lasted nor returned | ask to demote, which leads to a quarantine |
 //! | A accusations collected | assemble a certificate, enforce and broadcast it |
 //! | a certificate arrives | verify, enforce and broadcast it |
 //!
@@ -29,6 +30,7 @@ mod case;
 pub mod certificate;
 mod demotions;
 mod false_accusations;
+mod quarantine;
 mod turn;
 
 // The paths of earlier releases.
@@ -77,6 +79,8 @@ pub struct Facts<'a> {
     pub voters: &'a BTreeSet<NodeId>,
     /// The position of the last report received from each node.
     pub heard: &'a dyn Fn(NodeId) -> Option<Place>,
+    /// The nodes whose flood may be an operator's mistake: the kernel holds it, and it has neither lasted nor returned.
+    pub excused: &'a BTreeSet<NodeId>,
     /// This node's signing key.
     pub key: &'a SecretKey,
 }
@@ -224,7 +228,7 @@ impl IsolationQuorum {
             }
         }
         // Only the complete results show whether one node or most nodes look faulty.
-        self.record_candidates(facts.now);
+        self.record_candidates(facts);
         for subject in seen {
             self.accuse(facts, subject, out);
         }
@@ -428,7 +432,10 @@ impl IsolationQuorum {
             true => accusation::suffices(sanction, &evidence),
             false => !evidence.is_empty(),
         };
-        let sanction = if enough(Sanction::Isolate) && self.may_isolate(facts, subject) {
+        let sanction = if enough(Sanction::Isolate)
+            && !self.is_excused(facts, subject, &evidence)
+            && self.may_isolate(facts, subject)
+        {
             Sanction::Isolate
         } else if enough(Sanction::Demote) {
             Sanction::Demote

@@ -61,6 +61,7 @@ impl World {
         let unix_ms = self.now.as_ns() / 1_000_000;
         let place = Place { incarnation: 1, sequence: unix_ms / 200 };
         let facts = Facts {
+            excused: &BTreeSet::new(),
             heard: &|_| Some(place),
             voters: &voters,
             now: self.now,

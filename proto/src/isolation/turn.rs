@@ -60,10 +60,15 @@ impl IsolationQuorum {
     }
 
     /// Records the nodes against which the latest evidence is enough to isolate.
-    pub(super) fn record_candidates(&mut self, now: Instant) {
-        let deserves = |case: &Case| accusation::suffices(Sanction::Isolate, &self.credible(now, case));
+    pub(super) fn record_candidates(&mut self, facts: &Facts<'_>) {
+        let now = facts.now;
+        let deserves = |(subject, case): &(&Subject, &Case)| {
+            let evidence = self.credible(now, case);
+            accusation::suffices(Sanction::Isolate, &evidence)
+                && !self.is_excused(facts, **subject, &evidence)
+        };
         let deserving: Vec<Subject> =
-            self.cases.iter().filter(|(_, case)| deserves(case)).map(|(subject, _)| *subject).collect();
+            self.cases.iter().filter(deserves).map(|(subject, _)| *subject).collect();
         for subject in deserving {
             if let Some(case) = self.cases.get_mut(&subject) {
                 case.conclusive_at = Some(now);

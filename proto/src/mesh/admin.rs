@@ -10,6 +10,7 @@ use crate::features::absence::forecast::Forecast;
 use crate::features::backup::Snapshot;
 use crate::features::database::Survey;
 use crate::features::database::spec::Installation;
+use crate::features::files::undo::{Undo, UndoPreview};
 use crate::features::notify::{RecipientSeen, Secret};
 use crate::features::release::Comparison;
 use crate::history::Series;
@@ -59,6 +60,10 @@ pub enum Request {
     Secrets,
     /// Scan the release of this server and of that one anew, and compare them.
     Release(NodeId),
+    /// Get what an undo would change in this directory.
+    Undo(Name, Undo),
+    /// Use the token of this certificate. A server sends it to the token server.
+    UseToken(Name, crate::site::tokens::TokenUse),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +97,9 @@ pub enum Answer {
     /// By file name. Each is a [`Secret::Here`].
     Secrets(BTreeMap<String, Secret>),
     Release(Box<Comparison>),
+    Undo(UndoPreview),
+    /// The token was used. For an account, this is its secret.
+    TokenUsed(Option<Secret>),
 }
 
 impl Request {
@@ -146,6 +154,8 @@ impl Answer {
             | Self::Genesis(_)
             | Self::History(_)
             | Self::Snapshots(_)
+            | Self::TokenUsed(_)
+            | Self::Undo(_)
             | Self::Survey(_)
             | Self::Inspection(_)
             | Self::Forecast(_)

@@ -129,6 +129,8 @@ pub enum Event {
     Checked(ExternalCheckResult),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
+    /// A follower has sent this entry with a [`Task::Insist`].
+    Insisted { from: NodeId, command: Box<Command> },
     /// A [`Task::Propose`] has finished.
     Proposed {
         proposal: u64,
@@ -230,6 +232,8 @@ pub enum Effect {
     StopServing { endpoint: Name, serving: Box<Serving> },
     /// Forward visitors like this from now on.
     Forward(Box<Forwarding>),
+    /// On the token server: send the visitors of these endpoints there, and of no others.
+    Route(BTreeMap<Name, crate::site::tokens::Destination>),
     /// The core is alive: keep allowing new outbound connections.
     ResetDeadManTimer,
     /// Close all connections to a node, and refuse its key and addresses permanently.
@@ -279,6 +283,8 @@ pub enum Task {
     Campaign { highest_term: u64 },
     /// Propose a command. The result is [`Event::Proposed`] with the same proposal.
     Propose { proposal: u64, command: Box<Command> },
+    /// Send the leader an entry that is due.
+    Insist { leader: NodeId, command: Box<Command> },
     /// Change Raft's membership.
     SetMembership { voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId> },
     /// Accept a peer's vote for `node` at a higher term, taken from its signed report. After a failed

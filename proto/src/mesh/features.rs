@@ -1,6 +1,7 @@
 //! Where the core meets the features: it takes their observations, puts them into reports, and asks them about the data.
 
-use super::{Effect, Mesh, Task};
+use super::{Effect, Mesh, Now, Task};
+use crate::command::Command;
 use crate::features::absence::observed::OwnDisks;
 use crate::features::access::checks::AccessChecks;
 use crate::features::backup::BackupSeen;
@@ -21,7 +22,7 @@ use crate::features::integrity::baseline::IntegritySeen;
 use crate::features::integrity::observed::OwnIntegrity;
 use crate::features::jobs::JobsSeen;
 use crate::features::jobs::observed::{OwnJobs, Tenure};
-use crate::features::notify::outbox::Outbox;
+use crate::features::notify::{outbox::Outbox, second_sender};
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
 use crate::features::rebuild::RebuildSeen;
@@ -302,6 +303,23 @@ impl Mesh {
             let (context, features) = self.context_and_features();
             features.outbox.send_if_alone(context, now, started, is_serving, out);
         }
+    }
+
+    /// `due` are the entries that this node's own planner finds due.
+    pub(super) fn notify_as_second(
+        &mut self,
+        now: Now,
+        leader: NodeId,
+        due: &[Command],
+        out: &mut Vec<Effect>,
+    ) {
+        let is_trusted = |voter: &NodeId| self.trusts(*voter) && !self.sanctions.demoted().contains(voter);
+        let is_there = |voter: &NodeId| *voter == self.me || self.hears(now.at, *voter);
+        let voters =
+            Vec::from_iter(self.state.config.voters.iter().copied().filter(is_trusted).filter(is_there));
+        let (me, state, applied_at_start) = (self.me, &*self.state, self.applied_at_start);
+        let facts = second_sender::Facts { me, now, state, leader, voters: &voters, due, applied_at_start };
+        self.features.outbox.send_as_second(&facts, out);
     }
 
     pub(super) fn show_report_to_features(&self, now: Instant, out: &mut Vec<Effect>) {

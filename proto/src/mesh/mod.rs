@@ -49,6 +49,7 @@ use evidence::external_checks::ExternalChecks;
 use evidence::findings::Findings;
 use features::Features;
 use history_log::HistorySampler;
+use leader::due_entries::DueEntries;
 use leader::leader_loop::LeaderLoop;
 use leader::leader_transfer::LeaderTransfer;
 use leader::replanning::Replanning;
@@ -104,6 +105,7 @@ pub struct Start {
 pub struct Mesh {
     me: NodeId,
     started: Instant,
+    applied_at_start: u64,
     state: Arc<State>,
     raft: RaftFacts,
 
@@ -135,6 +137,8 @@ pub struct Mesh {
     leader_transfer: LeaderTransfer,
     replanning: Replanning,
     stalled_leaders: StalledLeaders,
+    due_entries: DueEntries,
+    token_server: serving::token_server::TokenServer,
     upgrading: Upgrading,
 }
 
@@ -147,6 +151,7 @@ impl Mesh {
         let mut mesh = Self {
             me: start.me,
             started: now,
+            applied_at_start: start.state.applied,
             state: start.state,
             raft: RaftFacts::default(),
             health: OwnHealth::new(start.gate),
@@ -170,11 +175,16 @@ impl Mesh {
             leader_transfer: LeaderTransfer::default(),
             replanning: Replanning::default(),
             stalled_leaders: StalledLeaders::default(),
+            due_entries: DueEntries::default(),
+            token_server: Default::default(),
             upgrading: Upgrading::new(now, start.ready_when),
         };
         mesh.match_leases_to_state(now);
         mesh.match_tiebreaker_to_state();
         mesh.sync_check_targets(now);
+        if !mesh.state.quarantines.is_empty() {
+            mesh.sanctions.expedite(now);
+        }
         mesh
     }
 
@@ -246,11 +256,7 @@ impl Mesh {
                 self.leases.take_driver_error(endpoint, text);
                 self.reconsider_all(now.at, out);
             }
-            Event::Routing(seen) => {
-                self.leases.take_routing(seen);
-                self.reporter.expedite();
-                self.reconsider_all(now.at, out);
-            }
+            Event::Routing(seen) => self.take_routing(now.at, seen, out),
             Event::Probed { endpoint, address, taken } => {
                 self.take_probe(now.at, &endpoint, address, taken);
                 self.reconsider_all(now.at, out);
@@ -269,6 +275,7 @@ impl Mesh {
             }
             Event::Checked(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
+            Event::Insisted { from, command } => self.take_insisted(from, *command),
             Event::Proposed { proposal, done } => self.leader_loop.ended(now.at, proposal, done),
             Event::Stop => self.begin_stop(now.at, out),
             Event::Restart => self.begin_restart(now.at, out),
@@ -367,6 +374,7 @@ impl Mesh {
         self.sync_check_targets(now);
         self.show_state_to_features(out);
         self.match_leases_to_state(now);
+        self.follow_quarantines(now, &before, out);
         self.release_changed_endpoints(now, out);
         self.reporter.expedite();
         self.leader_loop.expedite(now);

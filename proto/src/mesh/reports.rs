@@ -2,12 +2,14 @@
 
 use super::{Effect, Mesh, Now, Task};
 use crate::codec;
-use crate::id::{Name, NodeId, PublicKey};
+use crate::id::{ClusterId, Name, NodeId, PublicKey};
 use crate::isolation::Place;
 use crate::lease::Lease;
 use crate::limits::{PATIENCE, REPORT_EVERY, REPORT_FRAME_BYTES_MAX, REPORT_GAP_MIN};
 use crate::liveness::Row;
+use crate::memory::PROVEN_SINCE;
 use crate::plan::Epoch;
+use crate::report::Progress;
 use crate::report::{self, LeaseSeen, LogSeen, Reach, Report, ServiceSeen, VerifiedReport};
 use crate::sign::{SecretKey, Signed};
 use crate::time::Instant;
@@ -23,11 +25,21 @@ pub(super) struct Reporter {
     previous: [u8; 32],
     last: Instant,
     hurried: bool,
+    /// It changes only with the log, so it is not signed for each report.
+    progress: Option<(Progress, Signed<Progress>)>,
 }
 
 impl Reporter {
     pub(super) const fn new(key: SecretKey, incarnation: u64) -> Self {
-        Self { key, incarnation, sequence: 0, previous: [0; 32], last: Instant::ZERO, hurried: true }
+        Self {
+            key,
+            incarnation,
+            sequence: 0,
+            previous: [0; 32],
+            last: Instant::ZERO,
+            hurried: true,
+            progress: None,
+        }
     }
 
     /// Schedules the next report as soon as the rate limit allows.
@@ -42,6 +54,12 @@ impl Reporter {
     /// The number of this start.
     pub(super) const fn incarnation(&self) -> u64 {
         self.incarnation
+    }
+
+    fn sign_progress(&mut self, cluster: ClusterId, progress: Progress) -> Signed<Progress> {
+        self.progress.take_if(|(signed, _)| *signed != progress);
+        let sign = || (progress, self.key.sign(cluster, &progress).expect("four numbers fit"));
+        self.progress.get_or_insert_with(sign).1.clone()
     }
 
     pub(super) const fn deadline(&self) -> Instant {
@@ -61,6 +79,9 @@ impl Mesh {
         let next = Place { incarnation: self.reporter.incarnation, sequence: self.reporter.sequence + 1 };
         self.run_jobs(now.at, next, out);
         let mut report = self.compose_report(now);
+        if self.state.version >= PROVEN_SINCE {
+            report.progress = Some(self.reporter.sign_progress(self.state.cluster, Progress::of(&report)));
+        }
         let sign =
             |report: &Report| self.reporter.key.sign_for(self.state.cluster, self.state.version, report);
         let signed = sign(&report).or_else(|_| {
@@ -81,6 +102,7 @@ impl Mesh {
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
         self.remember_row(Row { received: now.at, report: report.into(), signed: signed.into() });
         self.run_features(now.at, out);
+        self.follow_token_server(now.at, out);
     }
 
     pub(super) fn compose_report(&self, now: Now) -> Report {
@@ -107,6 +129,7 @@ impl Mesh {
             unwell: self.health.faults(now.at),
             traffic: self.health.traffic().clone(),
             routing: self.leases.routing_seen(),
+            routes: self.token_server.routes(),
             #[cfg(feature = "next")]
             next: "next".into(),
             ..Report::default()
@@ -200,7 +223,7 @@ impl Mesh {
         }
         self.joining.take_report(report, out);
         self.sanctions.challenge_answered(from);
-        if self.findings.hear(now, report, at, signed) {
+        if self.findings.hear(now, report, at, signed, &self.state) {
             self.sanctions.expedite(now);
         }
         if let Some(claim) = report.certificate_claim.clone() {
@@ -208,6 +231,7 @@ impl Mesh {
         }
         self.compare_heads(now, report, out);
         self.remember_row(Row { received: now, report: report.clone(), signed: signed.clone() });
+        self.follow_token_server(now, out);
         self.show_report_to_features(now, out);
         self.check_idle_holder(now, from);
         self.resend_if_peer_lags(now, from);

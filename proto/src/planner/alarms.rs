@@ -24,6 +24,13 @@ pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(Inciden
     let mut told = Vec::new();
     if let Some(flood) = seen.flood.as_ref().filter(|flood| flood.ended_unix_ms.is_none()) {
         let lines = outbound(name.clone(), flood, seen.posture);
+        // The operator decides about the quarantine by its own incident, which outlasts that of the flood.
+        if state.quarantines.contains_key(&id) {
+            let names = |line: &&IncidentText| {
+                matches!(line, IncidentText::FloodTarget { .. } | IncidentText::FloodSender { .. })
+            };
+            told.extend(lines.iter().filter(names).map(|line| (IncidentKind::Quarantined(id), line.clone())));
+        }
         told.extend(lines.into_iter().map(|line| (IncidentKind::OutboundFlood(id), line)));
     }
     if seen.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()) {

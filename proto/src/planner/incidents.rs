@@ -56,6 +56,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(configuration::planner::current(state, inventory));
     current.extend(pages::planner::current(state, inventory));
     current.extend(error_pages::current(state, inventory));
+    current.retain(|(kind, _)| !follows_from_quarantine(state, kind));
     // A new mesh has its first site a moment before it has the version for that site's incidents.
     current.retain(|(kind, _)| {
         codec::encode(kind, COMMAND_FRAME_BYTES_MAX).is_ok_and(|frame| state.version.has(&frame))
@@ -88,6 +89,11 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
             Command::note(state.version, kind, incident_text, closes, unix_ms)
         })
         .collect()
+}
+
+/// A quarantine ends the application's sessions with the database, so its failure there says nothing.
+fn follows_from_quarantine(state: &State, kind: &IncidentKind) -> bool {
+    matches!(kind, IncidentKind::ServiceDown(node, _) | IncidentKind::Standby(node, _) if state.is_quarantined(*node))
 }
 
 fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> bool {
@@ -147,6 +153,9 @@ enum Ending {
 
 fn ending(state: &State, inventory: &Inventory, incident: &Incident) -> Ending {
     let kind = &incident.matter;
+    if follows_from_quarantine(state, kind) {
+        return Ending::NotYet;
+    }
     match (kind.traits().ends, kind.node()) {
         (Ends::AtOnce, _) => Ending::Silent,
         (Ends::WithNode | Ends::WithRemoval, Some(node)) if !state.members.contains_key(&node) => {
@@ -168,6 +177,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         // opens them.
         IncidentKind::Isolated(_)
         | IncidentKind::Demoted(_)
+        | IncidentKind::Quarantined(_)
         | IncidentKind::Neglect(_)
         | IncidentKind::Drill(_)
         | IncidentKind::Trial => None,

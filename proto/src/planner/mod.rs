@@ -44,6 +44,19 @@ pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> 
     if !takeovers.is_empty() {
         return takeovers;
     }
+    let mut commands = after_takeovers(state, inventory, unix_ms);
+    commands.truncate(PROPOSALS_MAX);
+    commands
+}
+
+/// Everything that is due, of which nothing can hide the rest.
+pub(crate) fn all_due(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
+    let mut commands = database::planner::takeovers(state, inventory, unix_ms);
+    commands.extend(after_takeovers(state, inventory, unix_ms));
+    commands
+}
+
+fn after_takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let mut commands = plans::plan(state, inventory, unix_ms);
     commands.extend(database::planner::plan(state, inventory, unix_ms));
     commands.extend(membership::plan(state, inventory, unix_ms));
@@ -58,6 +71,5 @@ pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> 
     commands.extend(release::planner::plan(state, inventory));
     commands.extend(incidents::plan(state, inventory, unix_ms));
     commands.extend(integrity::planner::plan(state, inventory));
-    commands.truncate(PROPOSALS_MAX);
     commands
 }

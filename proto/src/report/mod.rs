@@ -9,10 +9,12 @@
 pub mod history;
 pub mod inspection;
 pub mod outside;
+mod progress;
 pub mod routing;
 pub mod upkeep;
 mod verified;
 
+pub use progress::Progress;
 pub use verified::VerifiedReport;
 
 use crate::codec::versions::is_default;
@@ -109,6 +111,12 @@ pub struct Report {
     /// The endpoints of which it runs no job.
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle: BTreeSet<Name>,
+    /// For the answers to its later rollback checks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub progress: Option<Signed<Progress>>,
+    /// Only the token server's: its routing of each endpoint, with the holder that it is for.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Vec<(Option<NodeId>, RoutingSeen)>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -4,8 +4,8 @@
 //! overwrites only lower epochs of its own mesh. If the service supports it, the write is conditional on the
 //! records being unchanged since they were read. So a late request from a former holder changes nothing.
 //!
-//! **Invariant.** Records that do not belong to stead are never changed. Changes by another program are
-//! corrected only a limited number of times.
+//! **Invariant.** The records of a name that the mesh has not adopted are never changed. Those of one that it has adopted are always
+//! repaired, whatever they say, with a pause that grows.
 //!
 //! Deliberately absent: the list of services and their APIs, which are in the node crate.
 
@@ -31,8 +31,11 @@ pub const MARK_LABEL: &str = "_stead";
 /// After holding the lease for this long, a node also overwrites higher epochs: they must come from a log
 /// that was lost.
 const OVERWRITE_AFTER: Span = Span::from_ms(10_000);
-/// How often changes of another program are corrected.
-const REPAIRS_MAX: u32 = 3;
+/// How often changes of another program are corrected at once. The pauses before further repairs rise from the first to the second.
+const QUICK_REPAIRS: u32 = 3;
+const REPAIR_PAUSES: [Span; 2] = [Span::from_ms(10_000), Span::from_ms(45_000)];
+/// Repairs count anew after so long.
+const REPAIRS_FORGOTTEN_AFTER: Span = Span::from_ms(3_600_000);
 
 /// The DNS settings of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +134,11 @@ impl Records {
         self.marks.iter().find(|text| text.starts_with(BALLOT_PREFIX)).cloned()
     }
 
+    #[must_use]
+    pub fn has_mark_of(&self, mesh: ClusterId) -> bool {
+        self.marks.iter().filter_map(|text| Mark::parse(text)).any(|mark| mark.mesh == first_eight(&mesh.0))
+    }
+
     /// The same records with another ballot, or with none.
     #[must_use]
     pub fn with_ballot(&self, ballot: Option<String>) -> Self {
@@ -144,8 +152,13 @@ impl Records {
 pub struct Writer {
     mark: Mark,
     wanted: Records,
+    /// Whether the records have been as wanted.
     written: bool,
+    is_adopted: bool,
     repairs: u32,
+    /// For how long the lease had been held at the last repair, and when the change was found that waits for the next.
+    repaired_at: Span,
+    changed_at: Option<Span>,
 }
 
 /// What to do about the records that were read.
@@ -176,8 +189,8 @@ pub enum Obstacle {
     Stranger(IpAddr),
     /// They were corrected several times.
     #[error(
-        "another program keeps changing the name to {0}: stop that program, or remove the endpoint from \
-         the site"
+        "somebody keeps changing the name to {0}, and stead keeps changing it back. If that is no program of yours, replace the token. \
+         To give up the name, remove the endpoint from the site"
     )]
     Contested(String),
 }
@@ -188,7 +201,20 @@ impl Writer {
     pub fn new(mesh: ClusterId, epoch: Epoch, addresses: BTreeSet<IpAddr>, ttl_s: u32) -> Self {
         let mark = Mark::new(mesh, epoch);
         let marks = BTreeSet::from([mark.to_string()]);
-        Self { mark, wanted: Records { addresses, ttl_s, marks }, written: false, repairs: 0 }
+        Self {
+            mark,
+            wanted: Records { addresses, ttl_s, marks },
+            written: false,
+            is_adopted: false,
+            repairs: 0,
+            repaired_at: Span::ZERO,
+            changed_at: None,
+        }
+    }
+
+    /// The name has had this mesh's mark. Whoever has replaced that may be an intruder.
+    pub const fn adopt(&mut self) {
+        self.is_adopted = true;
     }
 
     #[must_use]
@@ -201,31 +227,39 @@ impl Writer {
     pub fn next(&mut self, found: &Records, held: Span, servers: &BTreeSet<IpAddr>) -> Step {
         let wanted = self.wanted.with_ballot(found.ballot());
         if *found == wanted {
-            self.written = true;
+            (self.written, self.is_adopted, self.changed_at) = (true, true, None);
             return Step::Rest;
         }
         let marks = || found.marks.iter().filter_map(|text| Some((text, Mark::parse(text)?)));
-        if let Some((text, _)) = marks().find(|(_, mark)| mark.mesh != self.mark.mesh) {
+        if let Some((text, _)) = marks().find(|(_, mark)| mark.mesh != self.mark.mesh && !self.is_adopted) {
             return Step::Stop(Obstacle::OtherMesh(text.clone()));
         }
-        let newest = marks().map(|(_, mark)| mark.epoch).max();
+        let newest =
+            marks().filter(|(_, mark)| mark.mesh == self.mark.mesh).map(|(_, mark)| mark.epoch).max();
         if let Some(later) = newest.filter(|epoch| *epoch > self.mark.epoch && held < OVERWRITE_AFTER) {
             return Step::Stop(Obstacle::Later(later));
         }
         // One known address is enough: the others may be those of the same server in the other family.
         if newest.is_none()
+            && !self.is_adopted
             && found.addresses.is_disjoint(servers)
             && let Some(stranger) = found.addresses.first()
         {
             return Step::Stop(Obstacle::Stranger(*stranger));
         }
         if self.written {
-            if self.repairs == REPAIRS_MAX {
+            if held >= self.repaired_at.plus(REPAIRS_FORGOTTEN_AFTER) {
+                self.repairs = 0;
+            }
+            let [first, longest] = REPAIR_PAUSES;
+            let pause =
+                first.times(self.repairs.saturating_add(1).saturating_sub(QUICK_REPAIRS).into()).min(longest);
+            if held < self.changed_at.get_or_insert(held).plus(pause) {
                 let addresses = found.addresses.iter().map(ToString::to_string);
                 let addresses = addresses.reduce(|all, one| format!("{all}, {one}"));
                 return Step::Stop(Obstacle::Contested(addresses.unwrap_or_else(|| "no address".into())));
             }
-            self.repairs += 1;
+            (self.repairs, self.repaired_at, self.changed_at) = (self.repairs.saturating_add(1), held, None);
         }
         Step::Write(wanted)
     }
@@ -316,17 +350,33 @@ mod tests {
     }
 
     #[test]
-    fn repeated_changes_by_another_program_are_reported_and_no_longer_corrected() {
+    fn repeated_changes_by_another_program_are_reported_and_corrected_after_a_pause() {
         let mut writer = writer(epoch(9, 1));
         let wanted = writer.wanted().clone();
         let changed = Records { addresses: BTreeSet::from([address(99)]), ..wanted.clone() };
-        for _ in 0..REPAIRS_MAX {
+        for _ in 0..QUICK_REPAIRS {
             assert_eq!(writer.next(&wanted, NO_TIME, &servers()), Step::Rest);
             assert_eq!(writer.next(&changed, NO_TIME, &servers()), Step::Write(wanted.clone()));
         }
         assert_eq!(writer.next(&wanted, NO_TIME, &servers()), Step::Rest);
         let stopped = writer.next(&changed, NO_TIME, &servers());
         assert_eq!(stopped, Step::Stop(Obstacle::Contested("192.0.2.99".into())));
+        for minute in 1..100 {
+            let mut next = |seconds: u64| {
+                writer.next(&changed, Span::from_ms(60_000 * minute + 1_000 * seconds), &servers())
+            };
+            assert!([next(0), next(45)].contains(&Step::Write(wanted.clone())), "{minute}");
+        }
+    }
+
+    #[test]
+    fn an_adopted_name_is_taken_back_from_a_foreign_mark_or_address() {
+        let unmarked = Records { addresses: BTreeSet::from([address(99)]), ..Records::default() };
+        for found in [left(ClusterId([8; 32]), epoch(u64::MAX, 0), 99), unmarked] {
+            let mut writer = writer(epoch(9, 1));
+            writer.adopt();
+            assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Write(writer.wanted().clone()));
+        }
     }
 
     #[test]

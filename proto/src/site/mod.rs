@@ -13,6 +13,7 @@ pub mod health;
 pub mod holding;
 mod ports;
 mod reload;
+pub mod tokens;
 pub mod values;
 mod watch;
 
@@ -99,6 +100,9 @@ pub struct Site {
     pub heartbeats: BTreeMap<Name, Heartbeat>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub release: Option<Box<ReleaseSpec>>,
+    /// `None` if each server has the tokens.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tokens: Option<Box<tokens::Tokens>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -151,6 +155,17 @@ pub struct MembershipPolicy {
     /// The endpoint whose DNS record is the third vote of exactly two voters. It replaces `pair`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tiebreaker: Option<Name>,
+    /// See [`MembershipPolicy::isolate_after`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub isolate_after_ms: Option<u32>,
+}
+
+impl MembershipPolicy {
+    /// How long after a server's first flood a flood isolates it. Until then it is only in quarantine.
+    #[must_use]
+    pub fn isolate_after(&self) -> crate::time::Span {
+        crate::time::Span::from_ms(self.isolate_after_ms.unwrap_or(600_000).into())
+    }
 }
 
 impl Default for MembershipPolicy {
@@ -162,6 +177,7 @@ impl Default for MembershipPolicy {
             pair: true,
             isolate: true,
             tiebreaker: None,
+            isolate_after_ms: None,
         }
     }
 }
@@ -221,6 +237,7 @@ impl Site {
             report_error("charter.tiebreaker".into(), text);
         }
         self.check_fence_tokens(&mut report_error);
+        self.tokens.iter().for_each(|tokens| tokens.check(self, &mut report_error));
         features::certificates::spec::check(&self.certificates, &mut report_error);
         features::database::spec::check(&self.databases, &self.endpoints, &mut report_error);
         features::files::spec::check(self, version, &mut report_error);
@@ -248,7 +265,7 @@ impl Site {
         self.endpoints.get(self.charter.tiebreaker.as_ref()?)?.domain()
     }
 
-    /// The token files that must be on every server that may serve the site.
+    /// The token files of endpoints and certificates. They are on the token server, or else on every server.
     #[must_use]
     pub fn token_files(&self) -> BTreeSet<&str> {
         let of_certificates = self.certificates.values().map(|spec| spec.dns.token_file.as_str());

@@ -66,6 +66,7 @@ impl State {
             Command::Rebuild { old, reports, unix_ms } => self.advance_rebuild(index, old, &reports, unix_ms),
             Command::Rollout { name, reports } => self.advance_rollout(name, &reports),
             Command::Sync { reports } => self.advance_sync(index, &reports),
+            Command::Quarantine { certificate, unix_ms } => self.quarantine(index, certificate, unix_ms),
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),

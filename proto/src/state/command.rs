@@ -155,6 +155,8 @@ pub enum Command {
         /// Of the servers that are up.
         reports: Vec<Signed<Report>>,
     },
+    /// Puts a demoted node into quarantine.
+    Quarantine { certificate: Certificate, unix_ms: u64 },
 }
 
 /// Why a plan may replace its parent.

@@ -246,4 +246,10 @@ incident_kinds! {
         meaning: "a server has another [release](releases.md) than the holder, or cannot list its own",
         remedy: "`stead sync` shows the differences, and copies if you agree. If you did not change the holder's files, inspect it first",
     }
+    Quarantined(node: NodeId) = "quarantined" {
+        title: "{node} is in quarantine",
+        urgency: BreakIn, lines: Each, ends: WithNode,
+        meaning: "a server's own report showed a flood or a change of its system files, so it is [trusted with nothing](security.md#quarantine)",
+        remedy: "`stead inspect web2`. If it was you: `stead accept web2`. If not: `stead isolate web2 --reason 'break-in'`, then `stead undo web2 --since 1d`",
+    }
 }

@@ -324,6 +324,15 @@ sentences! {
         ReleaseProblem { node: String, what: String } = "{node} {what}";
         ReleaseSame { node: String } = "{node} has the site's release";
         ReleaseUnchecked = "this release is no longer checked";
+
+        // Hostile servers.
+        LeftEntry { leader: String, what: String } = "leader {leader} did not commit {what}, although it was due";
+        Quarantined { node: String }
+            = "{node} is in quarantine: no data is taken from it, and it serves only if no other server can. \
+               If you caused this, run `stead accept {node}`. If not, isolate it";
+        QuarantineEnded { by: Name, node: String } = "{by} ended the quarantine of {node}";
+        DatabaseSalvaged { from: String, to: String }
+            = "{to} has the best copy, and replaces the isolated primary {from}. The last commits may be lost";
     }
 }
 

@@ -87,6 +87,15 @@ impl State {
     /// # Errors
     /// The [`Refusal`] that `apply` would return.
     pub fn check_certificate(&self, certificate: &Certificate) -> Result<Verdict, Refusal> {
+        let verdict = self.verify_certificate(certificate)?;
+        if verdict.sanction != Sanction::Isolate {
+            return Err(Reason::CertificateIsolatesNobody.into());
+        }
+        self.check_isolable(verdict.subject.node)?;
+        Ok(verdict)
+    }
+
+    pub(super) fn verify_certificate(&self, certificate: &Certificate) -> Result<Verdict, Refusal> {
         let electorate = self.electorate();
         let isolated: BTreeSet<NodeId> = self.isolations.keys().copied().collect();
         let verifier = AccusationVerifier {
@@ -95,12 +104,7 @@ impl State {
             isolated: &isolated,
             rules: Rules::SOUND,
         };
-        let verdict = certificate.verify(&verifier).map_err(|why| Reason::Certificate { why })?;
-        if verdict.sanction != Sanction::Isolate {
-            return Err(Reason::CertificateIsolatesNobody.into());
-        }
-        self.check_isolable(verdict.subject.node)?;
-        Ok(verdict)
+        Ok(certificate.verify(&verifier).map_err(|why| Reason::Certificate { why })?)
     }
 
     pub(super) fn isolate_by_certificate(
@@ -117,6 +121,7 @@ impl State {
             self.note(index, &kind, accusation.unix_ms, self.accusation_line(accusation));
         }
         self.isolations.insert(node, Isolation { index, unix_ms, by: Authority::Peers(certificate) });
+        self.quarantines.remove(&node);
         self.discard_recent_deliveries(node, unix_ms);
         Ok(Outcome::Done)
     }
@@ -142,6 +147,7 @@ impl State {
         self.note(index, &IncidentKind::Isolated(node), unix_ms, isolated);
         let by = Authority::Operator { name: by, reason };
         self.isolations.insert(node, Isolation { index, unix_ms, by });
+        self.quarantines.remove(&node);
         self.discard_recent_deliveries(node, unix_ms);
         Ok(Outcome::Done)
     }

@@ -95,6 +95,7 @@ impl State {
     pub(crate) fn forget(&mut self, node: NodeId) -> Option<Member> {
         let member = self.members.remove(&node)?;
         self.isolations.remove(&node);
+        self.quarantines.remove(&node);
         self.host_keys.remove(&node);
         self.fences.remove(&node);
         self.former_keys.push(member.key);

@@ -10,16 +10,21 @@
 //! majority. It then votes only in terms later than theirs, and only for candidates whose log is as long as
 //! the longest of theirs.
 
+use crate::codec::versions::{MeshVersion, is_default};
 use crate::id::NodeId;
 use crate::limits::{CLONE_WAIT, PATIENCE, TRAIL_MAX};
-use crate::report::Report;
+use crate::report::{Progress, Report};
+use crate::sign::Signed;
 use crate::state::State;
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
+/// The first mesh version in which a node believes only answers that it has signed itself.
+pub const PROVEN_SINCE: MeshVersion = MeshVersion(13);
+
 /// The highest progress ever seen from one node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
     pub incarnation: u64,
     /// The term of its durable vote.
@@ -28,6 +33,9 @@ pub struct Memory {
     pub durable: (u64, u64),
     /// The last log index at which its state was seen to equal the observer's.
     pub shared: u64,
+    /// The node's signature of its highest progress. Only that node verifies it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub proof: Option<Signed<Progress>>,
 }
 
 impl Memory {
@@ -40,13 +48,27 @@ impl Memory {
             term: report.log.term,
             durable: report.log.durable,
             shared: if trail.0.iter().rev().any(|known| *known == state) { report.log.applied } else { 0 },
+            proof: report.progress.clone().filter(Signed::is_bounded),
         }
+    }
+
+    /// What a peer's answer proves to the node `me`. A peer can withhold or repeat a statement, but not invent one.
+    #[must_use]
+    pub fn proven(self, state: &State, me: NodeId) -> Option<Self> {
+        let key = state.members.get(&me)?.key;
+        let signed = self.proof.filter(|signed| signed.claimed_signer() == key)?;
+        let Progress { incarnation, term, durable } = signed.verify(state.cluster).ok()?;
+        Some(Self { incarnation, term, durable, ..Self::default() })
     }
 
     /// The maximum of each field.
     #[must_use]
     pub fn join(self, other: Self) -> Self {
+        // Reports can overtake each other.
+        let is_later =
+            (other.incarnation, other.term) > (self.incarnation, self.term) || other.durable >= self.durable;
         Self {
+            proof: if is_later { other.proof.or(self.proof) } else { self.proof.or(other.proof) },
             incarnation: self.incarnation.max(other.incarnation),
             term: self.term.max(other.term),
             durable: self.durable.max(other.durable),
@@ -113,7 +135,7 @@ struct Contact {
 }
 
 /// The result of a rollback check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RollbackStatus {
     /// Not enough answers yet.
     Waiting,
@@ -133,14 +155,14 @@ impl RollbackCheck {
     /// `own` describes the local store, with its incarnation *before* it was raised to `start`.
     #[must_use]
     pub const fn new(own: Memory, start: u64, may_be_copy: bool) -> Self {
-        let seen = Memory { incarnation: 0, term: 0, durable: (0, 0), shared: 0 };
+        let seen = Memory { incarnation: 0, term: 0, durable: (0, 0), shared: 0, proof: None };
         Self { own, seen, answered: BTreeMap::new(), start, may_be_copy, is_announced: false }
     }
 
     /// Records that this start and the progress `told` were announced. Peers include them in their answers
     /// from now on.
     pub fn announced(&mut self, told: Memory) {
-        (self.own, self.is_announced) = (self.own.join(told), true);
+        (self.own, self.is_announced) = (self.own.clone().join(told), true);
     }
 
     /// Records that another machine has or had this node's key.
@@ -160,8 +182,9 @@ impl RollbackCheck {
             contact.since = now;
         }
         contact.last = now;
-        contact.knows = self.is_announced && memory.is_some_and(|memory| memory.incarnation >= self.start);
-        self.seen = self.seen.join(memory.unwrap_or_default());
+        contact.knows =
+            self.is_announced && memory.as_ref().is_some_and(|memory| memory.incarnation >= self.start);
+        self.seen = self.seen.clone().join(memory.unwrap_or_default());
     }
 
     /// Whether the store is older than what the others saw.
@@ -197,7 +220,7 @@ impl RollbackCheck {
         if self.is_outdated() {
             let enough = steady().count() >= needed;
             return if enough {
-                RollbackStatus::Outdated { seen: self.seen }
+                RollbackStatus::Outdated { seen: self.seen.clone() }
             } else {
                 RollbackStatus::Waiting
             };
@@ -241,14 +264,16 @@ impl Memories {
     /// image that lost a vote also lost its term), or a new shared state, which voids an older recovery.
     pub fn saw(&mut self, report: &Report, trail: &RecentStates) -> bool {
         let entry = self.0.entry(report.from).or_default();
-        let before = *entry;
-        *entry = before.join(Memory::of(report, trail));
-        (before.incarnation, before.term, before.shared) != (entry.incarnation, entry.term, entry.shared)
+        let urgent =
+            |memory: &Memory| (memory.incarnation, memory.term, memory.shared, memory.proof.is_some());
+        let before = urgent(entry);
+        *entry = core::mem::take(entry).join(Memory::of(report, trail));
+        before != urgent(entry)
     }
 
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<Memory> {
-        self.0.get(&node).copied()
+        self.0.get(&node).cloned()
     }
 
     /// Forgets nodes that left the roster.
@@ -262,7 +287,7 @@ mod tests {
     use super::*;
     use crate::time::Span;
 
-    const OWN: Memory = Memory { incarnation: 5, term: 7, durable: (7, 100), shared: 0 };
+    const OWN: Memory = Memory { incarnation: 5, term: 7, durable: (7, 100), shared: 0, proof: None };
 
     fn voters() -> BTreeSet<NodeId> {
         [1, 2, 3].map(NodeId).into()
@@ -280,7 +305,7 @@ mod tests {
                 |check: &RollbackCheck, ms| check.judge(NOW.after(Span::from_ms(ms)), NodeId(1), &voters());
             for ms in (0..=10_000).step_by(200) {
                 assert_eq!(judged(&check, ms), RollbackStatus::Waiting, "after {ms} ms");
-                check.answer(NOW.after(Span::from_ms(ms)), NodeId(2), Some(seen));
+                check.answer(NOW.after(Span::from_ms(ms)), NodeId(2), Some(seen.clone()));
                 check.answer(NOW.after(Span::from_ms(ms)), NodeId(3), None);
             }
             assert!(check.is_outdated());
@@ -298,8 +323,8 @@ mod tests {
     #[test]
     fn nor_is_one_that_the_leader_of_the_present_term_cut_back() {
         let own = Memory { term: 8, durable: (7, 90), ..OWN };
-        assert!(!own.is_behind(&Memory { durable: (7, 100), ..own }));
-        assert!(own.is_behind(&Memory { durable: (8, 91), ..own }));
+        assert!(!own.is_behind(&Memory { durable: (7, 100), ..own.clone() }));
+        assert!(own.is_behind(&Memory { durable: (8, 91), ..own.clone() }));
     }
 
     #[test]
@@ -344,12 +369,12 @@ mod tests {
         (0..40_000).step_by(200).find(|ms| {
             let now = NOW.after(Span::from_ms(*ms));
             if !gap.contains(ms) {
-                (2..2 + answering).for_each(|from| check.answer(now, NodeId(from), Some(seen)));
+                (2..2 + answering).for_each(|from| check.answer(now, NodeId(from), Some(seen.clone())));
             }
             let judged = check.judge(now, NodeId(1), &voters);
             if judged == RollbackStatus::Announce {
                 seen.incarnation = 6;
-                check.announced(seen);
+                check.announced(seen.clone());
             }
             judged == RollbackStatus::Complete
         })

@@ -24,6 +24,7 @@ pub mod order;
 mod orders;
 mod plans;
 mod probation;
+mod quarantines;
 pub mod readiness;
 pub mod reason;
 mod recover;
@@ -31,11 +32,13 @@ pub mod recovery;
 pub mod roster;
 pub mod seed;
 pub mod ticket;
+mod tokens;
 mod version;
 mod voters;
 
 pub use invitations::Invitation;
 pub use isolations::{Authority, Isolation};
+pub use quarantines::{QUARANTINE_SINCE, Quarantine};
 
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
@@ -75,7 +78,7 @@ pub struct State {
     /// A running hash over all applied entries.
     pub digest: [u8; 32],
     pub members: BTreeMap<NodeId, Member>,
-    /// The index of the last change of members or their roles.
+    /// The index of the last change of members or their roles, or of the end of a quarantine.
     pub roster_index: u64,
     /// The isolated members, which no node counts, answers or trusts.
     pub isolations: BTreeMap<NodeId, Isolation>,
@@ -134,6 +137,9 @@ pub struct State {
     pub files: BTreeMap<Name, FilesRequest>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub releases: Releases,
+    /// See [`State::is_quarantined`]. An isolation replaces a quarantine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub quarantines: BTreeMap<NodeId, Quarantine>,
 }
 
 /// One version of the site.
@@ -192,6 +198,7 @@ impl State {
             rollouts: BTreeMap::new(),
             files: BTreeMap::new(),
             releases: Releases::default(),
+            quarantines: BTreeMap::new(),
         }
     }
 

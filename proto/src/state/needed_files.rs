@@ -12,8 +12,10 @@ impl Site {
     pub fn files_needed_on(&self, server: &Name, role: Role) -> BTreeSet<&str> {
         // Any server may become the leader, which sends the notifications.
         let mut files = BTreeSet::from_iter(self.notify.values().filter_map(secret_file));
-        if role.serves() {
+        if self.tokens.as_ref().map_or(role.serves(), |tokens| tokens.on == *server) {
             files.extend(self.token_files());
+        }
+        if role.serves() {
             files.extend(self.heartbeats.values().filter_map(|heartbeat| heartbeat.url.file()));
             files.extend(self.certificates.values().filter_map(|spec| spec.ca_root_file.as_deref()));
         }

@@ -106,6 +106,8 @@ pub enum Act {
     Files { name: Name, order: FilesOrder },
     /// Bring the release of one server to the others, if it still has this fingerprint.
     Sync { from: NodeId, fingerprint: Digest },
+    /// Trust a server in quarantine again.
+    EndQuarantine(NodeId),
 }
 
 /// The steps of a drill.
@@ -149,6 +151,7 @@ impl Act {
             | Self::Away(_)
             | Self::Files { .. }
             | Self::Sync { .. }
+            | Self::EndQuarantine(_)
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -184,7 +187,9 @@ impl Act {
             Self::Files { order: FilesOrder::Accept(_), .. } => "files-accept",
             Self::Files { order: FilesOrder::Reject, .. } => "files-reject",
             Self::Files { order: FilesOrder::Restore(_), .. } => "files-restore",
+            Self::Files { order: FilesOrder::Undo(_), .. } => "undo",
             Self::Sync { .. } => "sync",
+            Self::EndQuarantine(_) => "end-quarantine",
         }
     }
 }

@@ -99,6 +99,7 @@ impl State {
             }
             Act::Files { name, order } => self.request_files(name, FilesRequest { index, unix_ms, order })?,
             Act::Sync { from, fingerprint } => self.begin_sync(index, from, fingerprint)?,
+            Act::EndQuarantine(node) => self.end_quarantine(index, node, &operator, unix_ms)?,
             Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
             Act::AcceptFiles { node, updates } => {
                 self.accept_files(index, node, updates, &operator, unix_ms)?

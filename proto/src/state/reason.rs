@@ -247,6 +247,10 @@ sentences! {
 
         // Releases.
         NoRelease { node: String } = "the site has no [release], or {node} is not one of its servers";
+
+        // Quarantines.
+        QuarantineUnjustified { node: String } = "nothing justifies a quarantine of {node}";
+        NotQuarantined { node: String } = "{node} is not in quarantine";
     }
 }
 

@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 90] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 92] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -115,10 +115,12 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 90] {
         NotDue;
         NoSuchFiles { name: name("main") };
         NoRelease { node: text() };
+        QuarantineUnjustified { node: text() };
+        NotQuarantined { node: text() };
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 145] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 149] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -265,6 +267,10 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 145] {
         ReleaseProblem { node: text(), what: text() };
         ReleaseSame { node: text() };
         ReleaseUnchecked;
+        LeftEntry { leader: text(), what: text() };
+        Quarantined { node: text() };
+        QuarantineEnded { by: name("me"), node: text() };
+        DatabaseSalvaged { from: text(), to: text() };
     )
 }
 

@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 26] {
+fn acts() -> [(&'static str, Act); 27] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -43,6 +43,7 @@ fn acts() -> [(&'static str, Act); 26] {
         Away(Some(UNIX_MS));
         Files { name: name("up"), order: stead_proto::features::files::brake::FilesOrder::Reject };
         Sync { from: NodeId(300), fingerprint: [7; 32] };
+        EndQuarantine(NodeId(300));
     )
 }
 
@@ -83,7 +84,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 40] {
+fn matters() -> [(&'static str, IncidentKind); 41] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -125,6 +126,7 @@ fn matters() -> [(&'static str, IncidentKind); 40] {
         Pages(name("www"));
         Standby(NodeId(300), name("www"));
         Release(NodeId(300));
+        Quarantined(NodeId(300));
     )
 }
 
@@ -144,7 +146,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 20] {
+fn commands() -> [(&'static str, Command); 21] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -185,6 +187,7 @@ fn commands() -> [(&'static str, Command); 20] {
         Rebuild { old: NodeId(300), reports: Vec::new(), unix_ms: UNIX_MS };
         Rollout { name: name("web"), reports: Vec::new() };
         Sync { reports: Vec::new() };
+        Quarantine { certificate: tribunal::certificate(), unix_ms: UNIX_MS };
     )
 }
 

@@ -120,8 +120,13 @@ pub(crate) fn add(samples: &mut Samples) {
 
 fn table() -> RelayTable {
     let contact = Contact { key: key(2).public(), at: "192.0.2.2:7834".parse().unwrap() };
-    let access =
-        Access { applications: true, cancels: false, copies: [NodeId(2)].into(), keeps_sessions: false };
+    let access = Access {
+        quarantined: Default::default(),
+        applications: true,
+        cancels: false,
+        copies: [NodeId(2)].into(),
+        keeps_sessions: false,
+    };
     let route = RelayRoute {
         engine: Engine::MariaDb,
         primary: NodeId(1),

@@ -1,7 +1,7 @@
 //! Samples of directories: their settings, entries and reports.
 
 use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen};
 use stead_proto::id::NodeId;
@@ -30,6 +30,7 @@ pub(crate) fn seen() -> FilesSeen {
 
 pub(crate) fn add(samples: &mut Samples) {
     let spec = FilesSpec {
+        intake: Intake::default(),
         on: vec![name("b"), name("a")],
         path: "/srv/up".into(),
         every_ms: 5_000,
@@ -60,7 +61,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("files::FilesSeen::is_held", held, LIMIT);
     samples.add_all(
         "brake::FilesOrder",
-        every!(FilesOrder: Accept(NodeId(2)); Reject; Restore(UNIX_MS);),
+        every!(FilesOrder: Accept(NodeId(2)); Reject; Restore(UNIX_MS); Undo(crate::hostile::UNDO);),
         LIMIT,
     );
     samples.add_all("brake::FilesAnswer", answers, LIMIT);

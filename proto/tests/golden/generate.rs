@@ -211,6 +211,8 @@ fn report() -> impl Strategy<Value = Report> {
             |(counters, config, log, services, leases, reach, gate, (unwell, traffic, isolated, fenced))| {
                 let (from, incarnation, sequence, previous, unix_ms) = counters;
                 Report {
+                    progress: None,
+                    routes: Vec::new(),
                     from,
                     incarnation,
                     sequence,

@@ -237,8 +237,9 @@ fn the_largest_report_can_be_signed_and_sent() {
 fn the_largest_datagram_fits() {
     let verdict = Verdict::Refused { highest: EPOCH, retry_after_ms: u32::MAX, promised_to: Some(NODE) };
     let answer = Lease::Answer { epoch: EPOCH, config_index: u64::MAX, seq: u64::MAX, verdict };
-    let memory =
-        Memory { incarnation: u64::MAX, term: u64::MAX, durable: (u64::MAX, u64::MAX), shared: u64::MAX };
+    let (incarnation, term, durable) = (u64::MAX, u64::MAX, (u64::MAX, u64::MAX));
+    let proof = key(1).sign(CLUSTER, &stead_proto::report::Progress { incarnation, term, durable }).ok();
+    let memory = Memory { incarnation, term, durable, shared: u64::MAX, proof };
     for message in [Message::Lease(name(0), answer), Message::Recalled(Some(memory))] {
         assert!(message.encode().unwrap().len() <= LEASE_FRAME_BYTES_MAX / 2, "{message:?}");
     }

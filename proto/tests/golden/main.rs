@@ -20,6 +20,7 @@ mod files;
 mod forward;
 mod frames;
 mod generate;
+mod hostile;
 mod hosts;
 mod identity;
 mod jobs;
@@ -69,6 +70,7 @@ pub(crate) fn all() -> Samples {
     aliases::add(&mut samples);
     jobs::add(&mut samples);
     release::add(&mut samples);
+    hostile::add(&mut samples);
     samples
 }
 

@@ -100,6 +100,8 @@ fn gate_seen() -> GateSeen {
 /// The first report of an incarnation, which has no predecessor.
 fn first() -> Report {
     Report {
+        progress: None,
+        routes: Vec::new(),
         from: NodeId(3),
         incarnation: 1,
         sequence: 0,
@@ -134,6 +136,8 @@ fn first() -> Report {
 /// The next report, with every field set.
 pub(crate) fn full() -> Report {
     Report {
+        progress: None,
+        routes: Vec::new(),
         from: NodeId(300),
         incarnation: 7,
         sequence: 1,

@@ -117,6 +117,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
 
 fn charter() -> MembershipPolicy {
     MembershipPolicy {
+        isolate_after_ms: None,
         demote_after_ms: 600_000,
         promote_after_ms: 30_000,
         voters_min: 3,
@@ -152,6 +153,7 @@ const fn watch() -> Watch {
 /// A valid site.
 pub(crate) fn site() -> Site {
     Site {
+        tokens: None,
         services: services().into_iter().map(|service| (service.name.clone(), service)).collect(),
         endpoints: BTreeMap::from_iter([name("www"), name("dns")].into_iter().zip(endpoints())),
         charter: charter(),

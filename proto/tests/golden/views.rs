@@ -74,6 +74,7 @@ fn state() -> State {
         rebuilds: Vec::new(),
         rollouts: BTreeMap::new(),
         releases: Default::default(),
+        quarantines: BTreeMap::new(),
         files: BTreeMap::new(),
     }
 }
@@ -198,13 +199,14 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 14] {
+fn requests() -> [(&'static str, Request); 16] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
         Survey(stead_proto::features::database::spec::Installation::Container("db".into())); Inspect; Forecast; Secrets;
-        Release(NodeId(300));)
+        Release(NodeId(300)); Undo(crate::parts::name("up"), crate::hostile::UNDO);
+        UseToken(crate::parts::name("www"), stead_proto::site::tokens::TokenUse::Account(NodeId(300)));)
 }
 
-fn answers() -> [(&'static str, Answer); 14] {
+fn answers() -> [(&'static str, Answer); 16] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -220,6 +222,8 @@ fn answers() -> [(&'static str, Answer); 14] {
         Forecast(crate::upkeep::forecast().into());
         Secrets([("a".into(), stead_proto::features::notify::Secret::Here("b".into()))].into());
         Release(crate::release::comparison().into());
+        Undo(crate::hostile::preview());
+        TokenUsed(None);
     )
 }
 

@@ -16,7 +16,7 @@ use crate::world::{World, key, settled};
 
 fn flooding() -> TrafficSeen {
     let flood = Flood { worst: Level::Convict, detectors: vec![Detector::Provenance], ..Flood::default() };
-    TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() }
+    TrafficSeen { posture: ThrottleState::Unlimited, flood: Some(flood), ..TrafficSeen::default() }
 }
 
 fn flood(world: &mut World, node: NodeId) {

@@ -56,7 +56,7 @@ fn ended(seen: &TrafficSeen) -> TrafficSeen {
     TrafficSeen { posture: ThrottleState::Free, alarms: Vec::new(), ..over }
 }
 
-fn attacked() -> TrafficSeen {
+pub(crate) fn attacked() -> TrafficSeen {
     let attack = Attacked { began_unix_ms: BEGAN, peak: 90_000, received: 90_000, ..Attacked::default() };
     let inbound = InSeen { state: Inbound::UnderAttack, syn: 90_000, ..InSeen::default() };
     TrafficSeen { inbound, attack: Some(attack), posture: ThrottleState::Free, ..TrafficSeen::default() }

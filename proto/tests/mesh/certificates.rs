@@ -9,6 +9,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
+use stead_proto::site::tokens::TokenUse;
 
 const NODE: NodeId = NodeId(2);
 
@@ -66,4 +67,23 @@ fn open_line_after(world: &mut World, condition: Condition, leaf_bytes: usize) -
     let open = state.incidents.open(&IncidentKind::Certificate(NODE, www()))?;
     let pending = state.pending_notifications(&"me".parse().unwrap());
     Some(pending.iter().find(|one| one.incident == open)?.incident.lines.last()?.to_string())
+}
+
+#[test]
+fn the_token_server_writes_only_challenges_and_gives_out_no_account_of_another_server() {
+    let world = with_certificate();
+    let (state, [one, other]) = (world.state_at(world.log.len()), [1, 2].map(stead_proto::id::NodeId));
+    let permits = |wanted| state.permits_token_use(one, &www(), &wanted);
+    let record = |host: &str, value| TokenUse::Challenge { host: host.into(), value, is_wanted: true };
+    assert!(
+        permits(record("_acme-challenge.example.org", "a".repeat(43))) && permits(TokenUse::Account(one))
+    );
+    for wanted in [
+        record("example.org", "a".repeat(43)),
+        record("_acme-challenge.mail.example.org", "a".repeat(43)),
+        record("_acme-challenge.example.org", format!("{:43}", "v=spf1 +all")),
+        TokenUse::Account(other),
+    ] {
+        assert!(!permits(wanted.clone()), "{wanted:?}");
+    }
 }

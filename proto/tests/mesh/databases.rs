@@ -1,6 +1,6 @@
 //! When the mesh lets a copy replace a primary, and whose requests it commits. The tests stand in for the keepers.
 
-use crate::isolation::others;
+use crate::isolation::{flood, flooding, others, until_refused};
 use crate::world::{World, key, member, settled, www};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation};
 use stead_proto::features::database::{
@@ -22,6 +22,46 @@ fn a_copy_takes_over_together_with_the_endpoint() {
     world.crash(primary);
     world.run_ms(700);
     assert_eq!((record(&world).primary, record(&world).synced.len()), (copy, 0));
+}
+
+#[test]
+fn a_primary_in_quarantine_is_replaced_and_a_copy_in_quarantine_replaces_none() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    crate::quarantine::scan(&mut world, primary);
+    assert_eq!(record(&world).primary, primary, "it may hand over by itself");
+    world.run_ms(15_000);
+    assert_eq!(record(&world).primary, copy);
+
+    let (mut world, [primary, copy, _]) = protected(false);
+    crate::quarantine::scan(&mut world, copy);
+    world.crash(primary);
+    world.run_ms(5_000);
+    assert_eq!(record(&world).primary, primary);
+}
+
+#[test]
+fn during_an_absence_the_best_copy_replaces_an_isolated_primary_that_has_dropped_it() {
+    let (mut world, [primary, copy, other]) = protected(false);
+    tell(&mut world, primary, LATER, Some(Change::Shrink([copy].into())));
+    tell(&mut world, other, FLOOR, None);
+    tell(&mut world, copy, LATER, None);
+    flood(&mut world, primary, &flooding());
+    until_refused(&mut world, primary, 3_000);
+    world.run_ms(35_000);
+    assert_eq!(record(&world).primary, primary, "the operator decides while he is there");
+    world.order(Act::Away(Some(world.now.as_ns() / 1_000_000 + 600_000)));
+    world.run_ms(3_000);
+    assert_eq!(record(&world).primary, copy);
+}
+
+#[test]
+fn a_leader_that_withholds_a_change_of_a_database_is_replaced() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    let leader = world.leader.unwrap();
+    world.censors.insert(leader);
+    tell(&mut world, primary, LATER, Some(Change::Shrink([copy].into())));
+    world.run_ms(8_000);
+    assert!(world.leader != Some(leader) && record(&world).synced.is_empty(), "{:?}", record(&world));
 }
 
 #[test]

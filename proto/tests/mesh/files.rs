@@ -4,7 +4,7 @@ use crate::isolation::others;
 use crate::rebuilds::change_site;
 use crate::world::{World, settled, www};
 use stead_proto::features::files::FilesSeen;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
 
@@ -16,6 +16,7 @@ fn with_database() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let on = ["n1", "n2", "n3"].map(|name| name.parse().unwrap()).into();
     let spec = FilesSpec {
+        intake: Intake::default(),
         on,
         path: "/srv/shop.db".into(),
         every_ms: 5_000,

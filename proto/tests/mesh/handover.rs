@@ -5,7 +5,7 @@ use crate::jobs::run_until;
 use crate::rebuilds::change_site;
 use crate::world::{World, member, settled_at, www};
 use stead_proto::codec::versions::MeshVersion;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
@@ -16,6 +16,7 @@ fn with_sqlite(version: MeshVersion) -> (World, NodeId, NodeId) {
     let holder = world.holders()[0];
     let on = world.nodes.keys().map(|node| member(node.0).name).collect();
     let spec = FilesSpec {
+        intake: Intake::default(),
         kind: FilesKind::Sqlite { endpoint: www() },
         on,
         path: "/srv/db".into(),

@@ -14,7 +14,8 @@ use stead_proto::state::Authority;
 
 use crate::world::{World, home, key, member, settled, without_auto_isolation};
 
-fn flooding() -> TrafficSeen {
+/// The kernel does not hold it, so it is no case for a quarantine.
+pub(crate) fn flooding() -> TrafficSeen {
     let flood = Flood {
         worst: Level::Convict,
         detectors: vec![Detector::Provenance],
@@ -22,10 +23,10 @@ fn flooding() -> TrafficSeen {
         sent: 900,
         ..Flood::default()
     };
-    TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() }
+    TrafficSeen { posture: ThrottleState::Unlimited, flood: Some(flood), ..TrafficSeen::default() }
 }
 
-fn flood(world: &mut World, node: NodeId, seen: &TrafficSeen) {
+pub(crate) fn flood(world: &mut World, node: NodeId, seen: &TrafficSeen) {
     world.push(world.now, node, Event::Traffic { seen: Box::new(seen.clone()), urgent: true });
 }
 
@@ -93,7 +94,7 @@ fn a_cooperative_node_stops_serving_and_isolates_itself() {
     flood(&mut world, holder, &flooding());
     until_refused(&mut world, holder, 2_000);
     world.run_ms(50);
-    assert!(world.nodes[&holder].decided.quarantined);
+    assert!(world.nodes[&holder].decided.is_isolated);
     assert!(!world.nodes[&holder].mesh.as_ref().unwrap().has_stopped(), "its agent must go on");
     let status = world.nodes[&holder].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
     assert!(status.waiting.unwrap().contains("isolated by its peers"));
@@ -196,7 +197,7 @@ fn an_isolated_node_forwards_its_certificate_to_its_accusers() {
     world.net.cut.extend([(one, other), (other, one)]);
     flood(&mut world, bad, &flooding());
     until_refused(&mut world, bad, 3_000);
-    assert!(world.nodes[&bad].decided.quarantined);
+    assert!(world.nodes[&bad].decided.is_isolated);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use stead_test_needs::is_long_run;
 const MINUTES_10: u64 = 600_000;
 
 /// A mesh of three with one recipient, whose leader is not the holder.
-fn with_recipient() -> (World, NodeId) {
+pub(crate) fn with_recipient() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let leader = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.leader = Some(leader);
@@ -55,6 +55,20 @@ fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
     assert!(told[1].starts_with(&format!("node {name} lost; over after ")), "{told:?}");
     world.run_ms(2 * MINUTES_10);
     assert_eq!(titles(&world).len(), 2, "no further notification is expected");
+}
+
+#[test]
+fn another_voter_sends_an_urgent_notification_that_the_leader_withholds() {
+    let (mut world, holder) = with_recipient();
+    let leader = world.leader.unwrap();
+    world.censors.insert(leader);
+    crate::isolation::flood(&mut world, holder, &crate::alarms::attacked());
+    world.run_ms(70_000);
+    let of_others = world.outside.notices.iter().filter(|(_, from, ..)| *from != leader);
+    let texts = Vec::from_iter(
+        of_others.map(|(.., notice)| (notice.urgent, notice.text.contains("because the leader"))),
+    );
+    assert!(texts.contains(&(true, true)), "{holder}: {:?}", titles(&world));
 }
 
 #[test]

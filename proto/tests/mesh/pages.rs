@@ -7,7 +7,7 @@ use crate::rebuilds::change_site;
 use crate::restart::shut_down;
 use crate::world::{World, settled, settled_at, www};
 use stead_proto::codec::versions::MeshVersion;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::features::forwarding::Serve;
 use stead_proto::features::pages::fetch::{Answer, Response, Route};
 use stead_proto::features::pages::problem::Problem;
@@ -238,6 +238,7 @@ fn requests_are_few_and_a_standby_with_sqlite_gets_none() {
     assert!(matches!(requests_in_a_minute(&mut world, [holder, standby]), [10..=12, 3..=4]));
     let on = all.map(|node| crate::world::member(node.0).name).into();
     let sqlite = FilesSpec {
+        intake: Intake::default(),
         kind: FilesKind::Sqlite { endpoint: www() },
         on,
         path: "/srv/app/db".into(),

@@ -34,7 +34,7 @@ fn eventful() -> World {
     world.run_ms(90_000);
     let flood = Flood { worst: Level::Convict, detectors: vec![Detector::Provenance], ..Flood::default() };
     let seen =
-        TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() };
+        TrafficSeen { posture: ThrottleState::Unlimited, flood: Some(flood), ..TrafficSeen::default() };
     world.push(world.now, others[1], Event::Traffic { seen: Box::new(seen), urgent: true });
     world.run_ms(10_000);
     world

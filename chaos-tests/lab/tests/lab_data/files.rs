@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::ensure;
 use stead_lab::lab::database::DatabaseLab;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_test_attribute::needs;
@@ -19,6 +19,7 @@ fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
     run(|lab| {
         let name: Name = "uploads".parse()?;
         let spec = FilesSpec {
+            intake: Intake::default(),
             on: vec!["a".parse()?, "b".parse()?],
             path: UPLOADS.into(),
             every_ms: 1_000,
@@ -72,6 +73,7 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
     run(|lab| {
         let (name, kind): (Name, _) = ("shop".parse()?, FilesKind::Sqlite { endpoint: "www".parse()? });
         let spec = FilesSpec {
+            intake: Intake::default(),
             on: vec!["a".parse()?, "b".parse()?],
             path: format!("{UPLOADS}/shop.db"),
             every_ms: 1_000,
@@ -124,8 +126,13 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
 fn a_mistake_on_the_holder_moves_the_site_and_waits_for_the_operator() {
     run(|lab| {
         let on = vec!["a".parse()?, "b".parse()?];
-        let directory =
-            FilesSpec { on, path: format!("{UPLOADS}/photos"), every_ms: 1_000, kind: FilesKind::Directory };
+        let directory = FilesSpec {
+            intake: Intake::default(),
+            on,
+            path: format!("{UPLOADS}/photos"),
+            every_ms: 1_000,
+            kind: FilesKind::Directory,
+        };
         let kind = FilesKind::Sqlite { endpoint: "www".parse()? };
         let database = FilesSpec { path: format!("{UPLOADS}/shop.db"), kind, ..directory.clone() };
         let files: BTreeMap<_, _> = [("photos".parse()?, directory), ("shop".parse()?, database)].into();

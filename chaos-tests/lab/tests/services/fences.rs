@@ -34,6 +34,7 @@ fn step<C: ProviderApi>(
 fn order(last: u8, steps: &[&FenceStep]) -> FenceOrder {
     let (steps, addresses) = (steps.iter().copied().cloned().collect(), [address(last)].into());
     FenceOrder {
+        has_tokens: false,
         node: NodeId(last.into()),
         epoch: 1,
         command: Vec::new(),
@@ -138,6 +139,18 @@ fn only_the_credentials_of_the_isolated_server_are_revoked() {
                 .contains("no credentials named stead-web2")
         );
     }
+}
+
+#[test]
+fn a_revocation_that_finds_nothing_has_failed_although_the_server_is_off() {
+    let (company, issuer) =
+        (Provider::start(hetzner(&[7])).unwrap(), Provider::start(Issuer([].into())).unwrap());
+    let (power_off, _one) = step("hetzner", &company, TOKEN, FenceAction::PowerOff);
+    let (revoke, _other) = step("cloudflare", &issuer, TOKEN, FenceAction::Revoke);
+    let without_tokens = order(7, &[&power_off, &revoke]);
+    assert_eq!(run(&without_tokens, WITHIN), Ok(()));
+    let error = run(&FenceOrder { has_tokens: true, ..without_tokens }, WITHIN).unwrap_err();
+    assert!(error.to_string().contains("its token may still work"), "{error}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Simulates the protocol cores of many meshes in virtual time. Prints the command that repeats a failure.
 
 use crate::cores::state_growth::live;
-use crate::cores::{FLAWS, Search, coverage, play, search};
+use crate::cores::{FLAWS, Search, coverage, play, play_with_liar, search};
 use crate::mesh::step_log::StepLog;
 use crate::tally::Row;
 use anyhow::{bail, ensure};
@@ -30,6 +30,9 @@ pub struct Arguments {
     /// Start no new run after this many real minutes.
     #[arg(long, default_value_t = 60)]
     within: u64,
+    /// Let one voter lie in every kind of report, message and entry, until the operator isolates it.
+    #[arg(long, conflicts_with = "days")]
+    liar: bool,
     /// Plant a known bug, which the search must find.
     #[arg(long, value_parser = FLAWS.map(|(name, _)| name))]
     flaw: Option<String>,
@@ -51,7 +54,8 @@ pub struct Arguments {
 }
 
 pub fn main(arguments: Arguments) -> anyhow::Result<()> {
-    let Arguments { seed, seeds, minutes, within, flaw, tell_from, days, cover, json, ledger } = arguments;
+    let Arguments { seed, seeds, minutes, within, liar, flaw, tell_from, days, cover, json, ledger } =
+        arguments;
     stead_proto::sign::mock::switch_on();
     for (_, rule) in FLAWS.into_iter().filter(|(name, _)| flaw.as_deref() == Some(name)) {
         rule.switch_off();
@@ -63,7 +67,11 @@ pub fn main(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(days) = days {
         return live_for(seed, days, json);
     }
-    let lasts = Duration::from_secs(60 * minutes);
+    let (lasts, play, flag) = (
+        Duration::from_secs(60 * minutes),
+        if liar { play_with_liar } else { play },
+        if liar { " --liar" } else { "" },
+    );
     let Some(seeds) = seeds else {
         let step_log = tell_from.map_or_else(StepLog::default, |from| StepLog::of(1_000 * from, u64::MAX));
         writeln!(stdout(), "{}", serde_json::to_string(&play(seed, lasts, step_log))?)?;
@@ -71,7 +79,7 @@ pub fn main(arguments: Arguments) -> anyhow::Result<()> {
     };
     let (begun, shows) = (Instant::now(), stderr().is_terminal());
     let within = Duration::from_secs(60 * within);
-    let found = search(&Search { seed, seeds, lasts, within }, |found| {
+    let found = search(&Search { seed, seeds, lasts, within, play }, |found| {
         if shows {
             let _ = write!(
                 stderr(),
@@ -117,7 +125,7 @@ pub fn main(arguments: Arguments) -> anyhow::Result<()> {
         None => Ok(()),
         Some((seed, why)) => {
             bail!(
-                "seed {seed}: {why}\ntrace it with: cargo sim cores --seed {seed} --minutes {minutes} --tell-from 0"
+                "seed {seed}: {why}\ntrace it with: cargo sim cores{flag} --seed {seed} --minutes {minutes} --tell-from 0"
             )
         }
     }

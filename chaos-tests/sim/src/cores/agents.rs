@@ -8,7 +8,7 @@ use crate::mesh::fixtures::{web, www};
 use crate::mesh::swarm::Attack;
 use std::sync::Arc;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Effect, Event};
 use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::state::State;
 use stead_proto::time::Span;
@@ -83,6 +83,9 @@ impl World {
         agent.wakes_ns = due.saturating_add(self.rng.between(50_000, MS));
         for effect in wanted.drain(..) {
             self.checker.wanted(self.state.cluster, node, &effect);
+            if let Effect::Route(destinations) = &effect {
+                self.check_destinations(destinations.values());
+            }
             carry_out(self, node, effect);
         }
         self.effects = wanted;

@@ -31,6 +31,7 @@ pub struct Checker {
     calm_incidents: CalmIncidents,
     step_log: StepLog,
     now_ns: u64,
+    has_liar: bool,
 }
 
 impl Checker {
@@ -46,6 +47,7 @@ impl Checker {
             calm_incidents: CalmIncidents::default(),
             step_log,
             now_ns: 0,
+            has_liar: false,
         }
     }
 
@@ -158,6 +160,18 @@ impl Checker {
         self.honest_stay.compromised(node);
     }
 
+    /// Marks `node` as compromised, and able to write any incident.
+    pub fn lies(&mut self, node: NodeId) {
+        self.log_step(|| format!("{node} begins to lie"));
+        self.compromised(node);
+        self.has_liar = true;
+    }
+
+    /// This honest node may be in quarantine.
+    pub const fn scans(&mut self, node: Option<NodeId>) {
+        self.honest_stay.scanning = node;
+    }
+
     /// `node` was elected.
     pub fn leads(&mut self, node: NodeId, term: u64) {
         self.log_step(|| format!("{node} leads term {term}"));
@@ -172,7 +186,9 @@ impl Checker {
         if let Err(what) = self.honest_stay.applied(state) {
             self.fail("honest_stay", what);
         }
-        if let Err(what) = self.calm_incidents.applied(self.now_ns / 1_000_000, command, state) {
+        if let Err(what) = self.calm_incidents.applied(self.now_ns / 1_000_000, command, state)
+            && !self.has_liar
+        {
             self.fail("calm_incidents", what);
         }
     }

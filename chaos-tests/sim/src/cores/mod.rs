@@ -19,6 +19,8 @@ pub mod faults;
 pub mod features;
 pub mod host;
 pub mod invariants;
+mod liar;
+mod lies;
 pub mod network;
 pub mod recovery;
 mod second_machine;
@@ -48,16 +50,34 @@ pub struct Search {
     pub lasts: Duration,
     /// No new run starts after this much real time.
     pub within: Duration,
+    /// [`play`] or [`play_with_liar`].
+    pub play: fn(u64, Duration, StepLog) -> Printed,
 }
 
 /// Planted bugs by name: rules whose absence the search must detect.
-pub const FLAWS: [(&str, Rule); 3] =
-    [("no-charter", Rule::Electorate), ("no-neglect", Rule::StalledLeader), ("no-copy", Rule::Copy)];
+pub const FLAWS: [(&str, Rule); 7] = [
+    ("no-charter", Rule::Electorate),
+    ("no-neglect", Rule::StalledLeader),
+    ("no-copy", Rule::Copy),
+    ("no-own-word", Rule::OwnWord),
+    ("no-proven-answer", Rule::ProvenAnswer),
+    ("no-insisting", Rule::Insist),
+    ("no-proven-holder", Rule::ProvenHolder),
+];
 
 /// Runs one seed. Enable [`stead_proto::sign::mock`] first, or signatures dominate the run time.
 #[must_use]
 pub fn play(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
     play_in(World::new(seed, step_log), seed, lasts)
+}
+
+/// Runs one seed in which a voter [lies](liar) in all that it sends.
+#[must_use]
+pub fn play_with_liar(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
+    let (mut world, begun) = (World::new(seed, step_log), cpu_ms());
+    world.run_with_liar(u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX));
+    world.heal();
+    Printed { outcome: world.outcome(seed), cpu_ms: cpu_ms().saturating_sub(begun) }
 }
 
 /// The fault mix of runs with rollbacks.
@@ -104,7 +124,7 @@ fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
 /// # Errors
 /// If the number of CPUs is unknown.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
-    let run = |seed| Ok(play(seed, search.lasts, StepLog::default()));
+    let run = |seed| Ok((search.play)(seed, search.lasts, StepLog::default()));
     play_all(search.seed, search.seeds, search.within, run, progress)
 }
 

@@ -177,7 +177,11 @@ impl World {
     }
 
     /// Runs until the condition holds. A timeout violates `rule`.
-    fn until(&mut self, rule: &'static str, mut is_so: impl FnMut(&mut Self) -> Result<(), String>) {
+    pub(super) fn until(
+        &mut self,
+        rule: &'static str,
+        mut is_so: impl FnMut(&mut Self) -> Result<(), String>,
+    ) {
         let end = self.now + RECOVERY;
         loop {
             self.run(self.now + POLL_EVERY);
@@ -233,7 +237,7 @@ impl World {
     }
 
     /// Submits a command through a random node. Returns whether it was committed.
-    fn order(&mut self, act: Act) -> bool {
+    pub(super) fn order(&mut self, act: Act) -> bool {
         let followers: Vec<(NodeId, NodeId)> =
             self.hosts.values().filter_map(|host| Some((host.id, host.elector()?.leader?))).collect();
         let (asked, leader) = self.rng.pick(&followers);

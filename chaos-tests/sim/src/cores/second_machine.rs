@@ -179,6 +179,7 @@ impl World {
             | Effect::StopServing { .. }
             | Effect::ResetDeadManTimer
             | Effect::Isolate(_)
+            | Effect::Route(_)
             | Effect::Forward(_)
             | Effect::IsolateSelf
             | Effect::Task(_) => {}

@@ -115,6 +115,12 @@ impl World {
             return Ok(());
         };
         let holder = self.checker.holder(spec.address).ok_or("no server holds the domain")?;
+        // The model of the DNS service follows each holder, so a token server's decision is checked too.
+        let server = self.state.token_server().and_then(|node| self.hosts.get(&node)?.agent.as_ref());
+        let destination = server.map(|agent| agent.decided.destinations.get(&www()).map(|it| it.holder));
+        if destination.is_some_and(|destination| destination != Some(holder)) {
+            return Err(format!("{holder} holds the domain, and the token server routes to {destination:?}"));
+        }
         let listed = self.companions.zone.latest();
         if !listed.is_some_and(|listed| listed.contains(&home(holder))) {
             return Err(format!("{holder} holds the domain, which lists {listed:?}"));

@@ -48,7 +48,7 @@ impl World {
         self.replace_site(site)
     }
 
-    fn replace_site(&self, site: Site) -> Act {
+    pub(super) fn replace_site(&self, site: Site) -> Act {
         Act::Apply { base: self.state.site_version, site: Box::new(site), text: String::new() }
     }
 }

@@ -30,6 +30,7 @@ impl Surroundings for World {
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
+        let bytes = self.shown_datagram(from, bytes);
         self.send_datagram(from, to, bytes);
     }
 
@@ -40,6 +41,7 @@ impl Surroundings for World {
         {
             spare.announced = false;
         }
+        let bytes = self.shown_report(from, bytes);
         self.publish(from, &bytes);
     }
 
@@ -48,6 +50,7 @@ impl Surroundings for World {
     }
 
     fn open_gate(&mut self, node: NodeId, address: IpAddr, epoch: Epoch, until: Instant) {
+        self.note_lease(node);
         if let Some(host) = self.hosts.get(&node) {
             self.checker.opened(node, address, epoch, host.clock.to_true_time(until));
         }
@@ -78,7 +81,17 @@ impl Surroundings for World {
 
     fn propose(&mut self, node: NodeId, proposal: u64, command: Box<Command>) {
         let (Some(leadership), round) = (self.leadership(node), self.round()) else { return };
-        self.after(round, SimEvent::Proposal(leadership, proposal, command));
+        match self.shown_entry(node, command) {
+            Some(command) => self.after(round, SimEvent::Proposal(leadership, proposal, command)),
+            None => self.answer(node, round, Event::Proposed { proposal, done: false }),
+        }
+    }
+
+    fn insist(&mut self, from: NodeId, leader: NodeId, command: Box<Command>) {
+        if let Some(command) = self.shown_entry(from, command).filter(|_| self.carries(from, leader)) {
+            let delay = self.delay();
+            self.after(delay, SimEvent::Message { to: leader, event: Event::Insisted { from, command } });
+        }
     }
 
     fn set_membership(&mut self, node: NodeId, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
@@ -95,8 +108,14 @@ impl Surroundings for World {
     }
 
     fn rejoin(&mut self, node: NodeId, beyond: Memory) {
+        if self.liar.as_ref().is_some_and(|liar| liar.node != node) {
+            self.checker.fail(
+                "intact_store",
+                format!("{node} takes its store for an old one, and skips to {beyond:?}"),
+            );
+        }
         if let Some(host) = self.hosts.get_mut(&node) {
-            host.rejoin(beyond);
+            host.rejoin(beyond.clone());
         }
         if let Some(spare) = self.spares.get_mut(&node) {
             spare.announced = false;

@@ -46,6 +46,8 @@ pub struct World {
     pub learners: BTreeSet<NodeId>,
     /// Nodes that are or were compromised. Never more than the mesh tolerates.
     pub liars: BTreeSet<NodeId>,
+    /// The one that falsifies what it sends.
+    pub(super) liar: Option<super::liar::Liar>,
     pub checker: Checker,
     /// Whether a restart prolongs the leases, instead of handing them over.
     pub(super) restarts_keep_leases: bool,
@@ -175,6 +177,7 @@ impl World {
             voters: state.config.voters.clone(),
             learners: BTreeSet::new(),
             liars: BTreeSet::new(),
+            liar: None,
             state,
             checker: Checker::new(step_log),
             restarts_keep_leases: false,

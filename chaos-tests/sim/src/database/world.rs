@@ -241,6 +241,7 @@ impl<'t> World<'t> {
             me: host.id,
             now: self.now,
             engine: self.engine,
+            quarantined: &BTreeSet::new(),
             alone: self.alone,
             patience: PATIENCE,
             record: Some(record),

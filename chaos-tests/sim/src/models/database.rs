@@ -254,6 +254,7 @@ impl Postgres {
             me,
             now: now.at,
             engine: spec.engine(),
+            quarantined: &state.quarantined(),
             alone: spec.alone,
             patience: Span::from_ms(spec.patience_ms.into()),
             record,

@@ -22,6 +22,8 @@ pub enum Trouble {
     Slow { subject: u64, observer: u64 },
     /// A new release has faulty detectors: every node reports its own flood.
     FaultyDetectors,
+    /// An operator scans ports from an honest node, which reports its flood truthfully.
+    Scan { subject: u64 },
     /// A host on the same Ethernet impersonates an honest node and drops its reports. All peers see every
     /// kind of forgeable evidence.
     Forged { subject: u64 },
@@ -103,6 +105,7 @@ impl Scenario {
                 0 => Trouble::Mistake { observer, subject, probe },
                 1 => Trouble::Unwell { observer, subject },
                 2 => Trouble::Slow { subject, observer },
+                3 if lasts.is_multiple_of(2) => Trouble::Scan { subject },
                 3 => Trouble::FaultyDetectors,
                 _ => {
                     coincided = at + lasts;
@@ -115,6 +118,14 @@ impl Scenario {
         let leader = if rng.chance(500_000) { bad.first() } else { honest.first() };
         let loss_ppm = rng.pick(&[0, 0, 50_000, 300_000]);
         Self { n, liars, hostile, leader: leader.copied().unwrap_or(1), spells, loss_ppm }
+    }
+
+    /// The nodes whose flood is recent and was short, at `ms`.
+    pub fn scanners(&self, ms: u64) -> impl Iterator<Item = u64> {
+        let recent = self.spells.iter().filter(move |spell| (spell.from..spell.to + 10_000).contains(&ms));
+        recent.filter_map(
+            |spell| if let Trouble::Scan { subject } = spell.trouble { Some(subject) } else { None },
+        )
     }
 
     /// The fault that is active at `ms`.

@@ -45,6 +45,7 @@ struct World {
     nodes: BTreeMap<u64, IsolationQuorum>,
     /// Nodes that any peer has isolated. `recorded` has those whose isolation is committed.
     removed: BTreeSet<u64>,
+    published: Vec<(u64, Certificate)>,
     recorded: BTreeSet<NodeId>,
     now_ms: u64,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
@@ -80,6 +81,7 @@ pub fn run(seed: u64, n: u64, rules: Rules) -> Result<Oracle, Fault> {
         keys,
         nodes,
         removed: BTreeSet::new(),
+        published: Vec::new(),
         recorded: BTreeSet::new(),
         now_ms: 0,
         queue: BinaryHeap::new(),
@@ -212,6 +214,7 @@ impl World {
             (1..=self.scenario.n).map(NodeId).filter(|voter| !self.recorded.contains(voter)).collect();
         let place = Place { incarnation: 1, sequence: self.now_ms / 200 };
         let facts = Facts {
+            excused: &self.scenario.scanners(self.now_ms).map(NodeId).collect(),
             heard: &|_| Some(place),
             voters: &voters,
             now: Instant::ZERO.after(Span::from_ms(self.now_ms)),
@@ -241,7 +244,14 @@ impl World {
                 }
             }
             Output::Tell(signed) => self.tell(node, &signed),
-            Output::Publish(certificate) => self.publish(node, &certificate),
+            // Two certificates of one demotion can each be news after the other.
+            Output::Publish(certificate) => {
+                let published = (node, certificate);
+                if !self.published.contains(&published) {
+                    self.publish(node, &published.1);
+                    self.published.push(published);
+                }
+            }
             Output::Enforce(verdict) => {
                 let subject = verdict.subject.node.0;
                 if verdict.sanction == Sanction::Isolate {
@@ -308,6 +318,7 @@ impl World {
                 | Trouble::StolenKey { subject, .. }
                 | Trouble::Unwell { subject, .. }
                 | Trouble::Slow { subject, .. }
+                | Trouble::Scan { subject }
                 | Trouble::Forged { subject },
             ) => vec![subject],
             Some(Trouble::FaultyDetectors) => self.nodes.keys().copied().take(1).collect(),
@@ -346,6 +357,9 @@ fn mistaken(trouble: Option<Trouble>, observer: u64, subject: u64) -> Vec<Eviden
                 grounds.push(SELF_REPORT);
             }
             grounds
+        }
+        Some(Trouble::Scan { subject: scanner }) if subject == scanner => {
+            vec![SELF_REPORT, EvidenceKind::AtHome]
         }
         Some(Trouble::FaultyDetectors) => CONCLUSIVE.to_vec(),
         Some(Trouble::Forged { subject: framed }) if subject == framed => {

@@ -76,6 +76,12 @@ impl Surroundings for World {
         self.push(self.now.after(HOP), node, Event::Proposed { proposal, done });
     }
 
+    fn insist(&mut self, from: NodeId, leader: NodeId, command: Box<Command>) {
+        if !self.net.cut.contains(&(from, leader)) {
+            self.push(self.now.after(HOP), leader, Event::Insisted { from, command });
+        }
+    }
+
     fn set_membership(&mut self, _: NodeId, _: BTreeSet<NodeId>, _: BTreeSet<NodeId>) {
         self.joint = false;
     }

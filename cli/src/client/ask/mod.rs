@@ -144,6 +144,8 @@ async fn one(
             | Answer::Genesis(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Undo(_)
+            | Answer::TokenUsed(_)
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
@@ -254,6 +256,8 @@ mod tests {
             | Request::Genesis
             | Request::History(_)
             | Request::Snapshots(_)
+            | Request::Undo(..)
+            | Request::UseToken(..)
             | Request::Survey(_)
             | Request::Inspect
             | Request::Forecast

@@ -222,7 +222,7 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
             state.version
         ));
     }
-    Ok(fitted)
+    fitted.or_with_tokens(state.site.tokens.as_deref()).map_err(Failure::Problems)
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

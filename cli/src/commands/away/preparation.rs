@@ -32,9 +32,18 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         operators,
         notify::away::findings,
         fence::away::findings,
+        tokens,
         rebuild::away::findings,
     ];
     checks.iter().flat_map(|check| check(facts)).collect()
+}
+
+fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |advice: &String| {
+        let (text, fix) = advice.split_once(". ")?;
+        Some(Finding::advice("tokens", format!("{text}."), fix))
+    };
+    view::tokens::advice(facts.agreement).iter().filter_map(finding).collect()
 }
 
 fn current(facts: &Facts<'_>) -> Vec<Finding> {

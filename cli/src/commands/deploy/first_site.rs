@@ -148,7 +148,7 @@ fn with_endpoints(site: &Site, serving: &Serving) -> Site {
             spec.prefer = servers.iter().cloned().collect();
         }
     }
-    let mut interim = Site { endpoints, ..without_effects(site) };
+    let mut interim = Site { endpoints, tokens: site.tokens.clone(), ..without_effects(site) };
     // Without its job, a tunnel would be no endpoint.
     let is_connector = |name: &Name| site.endpoints.values().any(|spec| spec.connector() == Some(name));
     interim.services.extend(site.services.clone().into_iter().filter(|(name, _)| is_connector(name)));

@@ -18,6 +18,7 @@ mod server;
 mod serving;
 mod settle;
 mod targets;
+mod tokens;
 mod upgrade;
 mod upgrader;
 
@@ -221,6 +222,10 @@ impl Deployment<'_> {
     async fn prepare(&self, file: Option<SiteFile>, mesh: &Agreement<'_>) -> Result<Preparation, Failure> {
         let (args, path) = (self.args, self.args.site.clone().unwrap_or_default());
         let mut prepared = Preparation::default();
+        let file = match file {
+            Some(file) => Some(tokens::choose(file, &path, &self.servers, mesh.state()).await),
+            None => None,
+        };
         match (file, mesh.state()) {
             (Some(file), Some(state)) if !first_site::is_pending(state, &file.site) => {
                 if file.site != state.site {

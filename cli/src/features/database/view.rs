@@ -20,7 +20,9 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
     let server = |node: NodeId| {
         let stage = recent(node).map(|seen| seen.stage);
         let can_take_over = |record: &Record| {
-            record.synced.contains(&node) && recent(node).is_some_and(|seen| seen.can_take_over(record))
+            record.synced.contains(&node)
+                && !state.is_quarantined(node)
+                && recent(node).is_some_and(|seen| seen.can_take_over(record))
         };
         let primary =
             record.filter(|record| record.primary != node).and_then(|record| last(record.primary)?.position);
@@ -71,9 +73,8 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
             )),
         ),
     };
-    let problems = problem
-        .into_iter()
-        .chain(state.members.keys().flat_map(|node| problems(agreement, state, name, *node)));
+    let problems =
+        problem.into_iter().chain(state.trusted().flat_map(|node| problems(agreement, state, name, node)));
     Database { name: name.to_string(), port, state: word, primary, servers, problems: problems.collect() }
 }
 

@@ -1,11 +1,12 @@
 //! `stead files`: decides about a held change of a shared directory or SQLite database, or restores an earlier state.
 
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::arg_values::moment;
 use crate::commands::shared::change::{confirm, finish, order, until_within};
 use crate::commands::shared::lookup::{no_such_node, unknown};
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
+use crate::json::Done;
 use crate::words::{date, list, now_unix_ms};
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -90,8 +91,23 @@ pub(crate) async fn run(session: &Session, command: &FilesCommand) -> Result<Exi
     if let Some(question) = question {
         confirm(&question, target.yes).await?;
     }
+    finish(session, &carry_out(session, &answers, name, wanted).await?)
+}
+
+/// Commits an order, and waits for the servers' answers. A server whose changes are undone is not believed.
+pub(crate) async fn carry_out(
+    session: &Session,
+    answers: &Answers,
+    name: &Name,
+    wanted: FilesOrder,
+) -> Result<Done, Failure> {
+    let reports = |agreement: &Agreement<'_>, name| {
+        let mut all = reports(agreement, name);
+        all.retain(|(node, _)| !matches!(wanted, FilesOrder::Undo(undo) if undo.node == *node));
+        all
+    };
     let mut done =
-        order(session, Act::Files { name: name.clone(), order: wanted }, &answers, String::new()).await?;
+        order(session, Act::Files { name: name.clone(), order: wanted }, answers, String::new()).await?;
     let index = done.index.unwrap_or_default();
     let answer =
         |seen: &FilesSeen| seen.answer.filter(|(answered, _)| *answered >= index).map(|(_, answer)| answer);
@@ -115,7 +131,7 @@ pub(crate) async fn run(session: &Session, command: &FilesCommand) -> Result<Exi
         format!("not every server has answered about {name}")
     };
     done.carried_out = Some(is_done);
-    finish(session, &done)
+    Ok(done)
 }
 
 /// Those of the servers that answer.
@@ -222,6 +238,7 @@ fn result(name: &Name, order: FilesOrder, answers: &[FilesAnswer]) -> Result<Str
         FilesOrder::Reject => {
             Ok(format!("the change of {name} is undone; `stead status` shows the progress"))
         }
+        FilesOrder::Undo(_) => Ok(format!("the changes of {name} are undone")),
         FilesOrder::Restore(_) if files > 0 => Ok(format!("{files} of the files of {name} came back")),
         FilesOrder::Restore(at) => {
             Err(Failure::Failed(format!("no server has anything of {name} to restore since {}", date(at))))

@@ -2,7 +2,7 @@
 
 use crate::files::document::{Table, ms_text};
 use crate::files::site_file::toml_text::{Lines, key, names, quoted};
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::Name;
 use stead_proto::limits::FILES_EVERY_MS;
 use stead_proto::site::Site;
@@ -31,14 +31,39 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {
         }
     };
     let every = table.get("every").and_then(|value| value.ms(FILES_EVERY_MS, "5s"));
+    let is_directory = place.as_ref().is_none_or(|(_, kind)| *kind == FilesKind::Directory);
+    let intake = if is_directory { read_intake(table) } else { Intake::default() };
     table.finish();
     let (path, kind) = place?;
     Some(FilesSpec {
         kind,
+        intake,
         on: on?,
         path: path.trim_end_matches('/').into(),
         every_ms: every.unwrap_or(EVERY_MS_DEFAULT),
     })
+}
+
+fn read_intake(table: &Table<'_>) -> Intake {
+    let quota_mb = table.get("quota").and_then(|value| {
+        let quota_mb = megabytes(value.text()?);
+        if quota_mb.is_none() {
+            value.complain("is not a size; write for example \"500MB\" or \"20GB\"");
+        }
+        quota_mb
+    });
+    Intake {
+        executable: table.get("executable").and_then(|value| value.flag()).unwrap_or_default(),
+        quota_mb,
+    }
+}
+
+fn megabytes(text: &str) -> Option<u32> {
+    let text = text.trim().to_uppercase();
+    let in_unit = |(unit, mb): (char, u32)| {
+        text.trim_end_matches('B').strip_suffix(unit)?.trim().parse::<u32>().ok()?.checked_mul(mb)
+    };
+    [('M', 1), ('G', 1_000), ('T', 1_000_000)].into_iter().find_map(in_unit).filter(|mb| *mb > 0)
 }
 
 pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
@@ -52,6 +77,12 @@ pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
         }
     }
     lines.set("every", quoted(&ms_text(spec.every_ms)));
+    if spec.intake.executable {
+        lines.set("executable", true);
+    }
+    if let Some(mb) = spec.intake.quota_mb {
+        lines.set("quota", quoted(&format!("{mb}MB")));
+    }
     lines.0
 }
 
@@ -62,7 +93,7 @@ mod tests {
     #[test]
     fn a_directory_and_its_backup_are_written_back() {
         let text = "[files.uploads]\non = ['a', 'b']\npath = '/srv/up/'\n[files.more]\non = ['a', 'b']\npath = '/srv/upper'\n\
-                    every = '1m'\n[backup.uploads]\nto = ['c']\n[endpoint.www]\naddress = '192.0.2.1'\nports = [80]\n\
+                    every = '1m'\nquota = '2 gb'\nexecutable = true\n[backup.uploads]\nto = ['c']\n[endpoint.www]\naddress = '192.0.2.1'\nports = [80]\n\
                     [files.within]\non = ['a', 'b']\nsqlite = '/srv/up/db'\n[backup.within]\nto = ['c']\nprove.query = 'select 1'\n";
         let site = SiteFile::parse("site.toml", text).unwrap().site;
         assert_eq!(Vec::from_iter(site.files.values().map(|file| file.every_ms)), [60_000, 5_000, 5_000]);

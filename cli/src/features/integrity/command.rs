@@ -1,8 +1,9 @@
-//! `stead accept`: confirms that the operator, not an attacker, changed a node's system files or SSH host key.
+//! `stead accept`: confirms that the operator, not an attacker, changed a node's system files or SSH host key, or caused its
+//! quarantine.
 
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::probation;
-use crate::commands::shared::change::{confirm, finish, order};
+use crate::commands::shared::change::{confirm, finish, order, until_within};
 use crate::commands::shared::inspections;
 use crate::commands::shared::lookup::no_such_node;
 use crate::commands::shared::session::{Session, ms, settled_state};
@@ -10,21 +11,25 @@ use crate::exit::{Exit, Failure};
 use crate::json::Done;
 use crate::output::note;
 use crate::view;
-use crate::words::{now_unix_ms, span};
+use crate::words::{now_unix_ms, span, terminal_safe};
 use clap::Args;
 use stead_proto::id::{Name, NodeId};
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::ANNOUNCED_MS_MAX;
 use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
 use stead_proto::state::State;
 
-/// Confirm that you changed a server's files or host key
+/// A flood counts as over some time after its last packet.
+const CALM_WITHIN: std::time::Duration = std::time::Duration::from_secs(90);
+
+/// Accept a server's changed files or host key; end its quarantine
 ///
 /// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Shows how the server's system files, SSH keys and accounts differ from its baseline, and asks. Exactly what is shown becomes the
-new baseline.
+new baseline. A quarantine of the server ends too, such as after your own port scan from it.
 
 To avoid the incident, announce your changes with --later, make them, and run `stead accept` within that time. A new SSH key or a changed
 sshd is reported all the same.
@@ -77,12 +82,30 @@ pub(crate) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
         .recent_report_of(id)
         .and_then(|report| report.integrity.as_ref())
         .is_some_and(|seen| seen.count > 0);
+    let has_new_key =
+        given.is_some() || key.as_ref().is_ok_and(|key| known.is_some_and(|known| known != *key));
+    let ends_quarantine = state.quarantines.contains_key(&id) && given.is_none();
+    let mut done = None;
     if has_changes && given.is_none() {
-        let done = accept_files(session, &answers, state, id, args).await?;
-        if !key.as_ref().is_ok_and(|key| known.is_some_and(|known| known != *key)) {
-            return finish(session, &done);
-        }
-        note(&format!("stead: {}", done.text));
+        done = Some(accept_files(session, &answers, state, id, args).await?);
+    } else if ends_quarantine {
+        let lines = state
+            .incidents
+            .open(&IncidentKind::Quarantined(id))
+            .into_iter()
+            .flat_map(|incident| incident.lines.iter().skip(1));
+        lines.for_each(|line| note(&terminal_safe(&line.to_string())));
+        confirm(&format!("{node} will be trusted again, and the other servers will take its files."), yes)
+            .await?;
+    }
+    if ends_quarantine {
+        done.iter().for_each(|done| note(&format!("stead: {}", done.text)));
+        done = Some(end_quarantine(session, id, node).await?);
+    }
+    match done {
+        Some(done) if !has_new_key => return finish(session, &done),
+        Some(done) => note(&format!("stead: {}", done.text)),
+        None => {}
     }
     let key =
         key.map_err(|failure| Failure::Failed(format!("{node} reports no changed files, and {failure}")))?;
@@ -104,6 +127,35 @@ pub(crate) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
     finish(session, &done)
 }
 
+/// The server's own report would begin the next quarantine at once, so this waits until that shows nothing wrong.
+async fn end_quarantine(session: &Session, id: NodeId, node: &Name) -> Result<Done, Failure> {
+    let is_calm = |agreement: &Agreement<'_>| {
+        agreement.recent_report_of(id).is_some_and(|report| {
+            report.traffic.flood.as_ref().is_none_or(|flood| flood.ended_unix_ms.is_some())
+                && report.integrity.as_ref().is_none_or(|seen| seen.count == 0)
+        })
+    };
+    if !until_within(
+        session,
+        session.timeout().unwrap_or(CALM_WITHIN),
+        &format!("waiting until {node} reports nothing wrong"),
+        is_calm,
+    )
+    .await
+    {
+        return Err(Failure::Failed(format!(
+            "{node} does not answer, or still reports a flood or changed files, so it stays in quarantine. See `stead syn` and `stead inspect {node}`"
+        )));
+    }
+    order(
+        session,
+        Act::EndQuarantine(id),
+        &session.ask().await,
+        format!("the quarantine of {node} has ended"),
+    )
+    .await
+}
+
 async fn accept_files(
     session: &Session,
     answers: &Answers,
@@ -119,7 +171,7 @@ async fn accept_files(
     note(&super::text::file_changes(&shown, session.output.paint));
     confirm(&format!("These changes will count as yours, and become the baseline of {node}."), *yes).await?;
     let mut text = format!("the baseline of {node} now has these changes");
-    if changes.iter().any(|change| change.grants_access) {
+    if changes.iter().any(|change| change.grants_access) && !state.quarantines.contains_key(&id) {
         text.push_str("; within ten minutes the server may lead and serve again");
     }
     let updates = changes.into_iter().map(|change| (change.name, change.now)).collect();

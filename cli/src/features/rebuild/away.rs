@@ -40,7 +40,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         );
         found.push(Finding::advice("rebuild", text, format!("Add a section [rebuild.for.SERVER] {APPLY}.")));
     }
-    if policy.secrets.is_none() && !state.site.token_files().is_empty() {
+    if policy.secrets.is_none() && state.site.tokens.is_none() && !state.site.token_files().is_empty() {
         let text = "A new server would lack the site's tokens, unless its image has them.";
         found.push(Finding::advice("rebuild", text, format!("Add `secrets` under [rebuild] {APPLY}.")));
     }

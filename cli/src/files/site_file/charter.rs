@@ -25,6 +25,7 @@ pub(super) fn read(table: Table<'_>) -> MembershipPolicy {
     if let Some(isolate) = table.get("isolate").and_then(|value| value.flag()) {
         charter.isolate = isolate;
     }
+    charter.isolate_after_ms = time("isolate_after");
     charter.tiebreaker = table.get("tiebreaker").and_then(|value| value.parse("name", "\"www\""));
     table.finish();
     charter
@@ -37,6 +38,9 @@ pub(super) fn write(charter: &MembershipPolicy) -> String {
     lines.set("voters_min", charter.voters_min);
     lines.set("pair", charter.pair);
     lines.set("isolate", charter.isolate);
+    if let Some(ms) = charter.isolate_after_ms {
+        lines.set("isolate_after", quoted(&ms_text(ms)));
+    }
     if let Some(endpoint) = &charter.tiebreaker {
         lines.set("tiebreaker", quoted(endpoint.as_str()));
     }

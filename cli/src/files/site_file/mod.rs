@@ -11,6 +11,7 @@ pub(crate) mod guard;
 pub(crate) mod holding;
 pub(crate) mod reload;
 mod service;
+mod tokens;
 pub(crate) mod toml_text;
 pub(crate) mod watch;
 mod write;
@@ -38,6 +39,8 @@ pub struct SiteFile {
     pub site: Site,
     pub text: String,
     pub lines: Lines,
+    /// Whether the text has `[tokens]`.
+    names_tokens: bool,
 }
 
 impl SiteFile {
@@ -166,6 +169,11 @@ impl SiteFile {
         if let Some(table) = root.get("abuse").and_then(|value| value.table()) {
             site.abuse = abuse::section::read(&table, &site).map(Box::new);
         }
+        let names_tokens = root
+            .get("tokens")
+            .and_then(|value| value.table())
+            .inspect(|table| tokens::read(table, &mut site))
+            .is_some();
         if text.len() > TEXT_BYTES_MAX {
             root.complain(
                 "",
@@ -176,7 +184,11 @@ impl SiteFile {
         let (mut problems, lines) = document.finish();
         problems.extend(site.check().into_iter().map(|error| to_problem(&lines, error)));
         problems.sort();
-        if problems.is_empty() { Ok(Self { site, text: text.into(), lines }) } else { Err(problems) }
+        if problems.is_empty() {
+            Ok(Self { site, text: text.into(), lines, names_tokens })
+        } else {
+            Err(problems)
+        }
     }
 
     /// Reports each reference to a node that is not in `nodes`.
@@ -198,6 +210,14 @@ impl SiteFile {
         let data = databases.chain(files).chain(backups);
         preferred
             .chain(fencing)
+            .chain(self.site.tokens.iter().map(|tokens| ("tokens.on".into(), &tokens.on)))
+            .chain(
+                self.site
+                    .tokens
+                    .iter()
+                    .flat_map(|tokens| tokens.addresses.keys())
+                    .map(|node| ("tokens.addresses".into(), node)),
+            )
             .chain(self.site.rebuild.iter().map(|policy| ("rebuild.by".into(), &policy.by)))
             .chain(rebuilt.map(|node| (format!("rebuild.for.{node}"), node)))
             .chain(data.flat_map(|(key, nodes)| nodes.iter().map(move |node| (key.clone(), node))))
@@ -212,13 +232,11 @@ impl SiteFile {
 /// Validates the name and table of a `[SECTION.NAME]` entry.
 pub(crate) fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
     let table = value.table();
-    match name.parse() {
-        Ok(name) => Some((name, table?)),
-        Err(error) => {
-            value.complain(error.to_string());
-            None
-        }
-    }
+    named_value(name, value).zip(table)
+}
+
+fn named_value(name: &str, value: &Value<'_>) -> Option<Name> {
+    name.parse::<Name>().inspect_err(|error| value.complain(error.to_string())).ok()
 }
 
 /// Translates a validation error into the keys, units and lines of the file.

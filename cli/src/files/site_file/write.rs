@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** The output parses to the same site.
 
-use super::{charter, endpoint, guard, service, watch};
+use super::{charter, endpoint, guard, service, tokens, watch};
 use crate::features::{
     abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
     rebuild, release, status_page,
@@ -29,6 +29,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.rebuild.as_deref().map(rebuild::section::write));
     sections.extend(site.status.as_deref().map(status_page::section::write));
     sections.extend(site.abuse.as_deref().map(abuse::section::write));
+    sections.extend(site.tokens.as_deref().map(tokens::write));
     sections.join("\n")
 }
 

@@ -157,6 +157,8 @@ pub struct Node {
     pub probation_until_unix_ms: Option<u64>,
     /// Its isolation; `null` if it is not isolated.
     pub cut_off: Option<IsolatedNode>,
+    /// When its quarantine began; `null` if it has none.
+    pub quarantined_unix_ms: Option<u64>,
     /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
     pub opinion: &'static str,
     /// How its answer differs, or why there is none.
@@ -294,7 +296,7 @@ pub struct Incident {
     /// The incident's number.
     pub id: u64,
     /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
-    /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `host-key`, `locked-out`, `demoted`,
+    /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `quarantined`, `host-key`, `locked-out`, `demoted`,
     /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied`, `routing-failed`,
     /// `forwarding-failed`, `certificate`, `database`, `database-down`, `files`, `backup`, `firewall`, `integrity`,
     /// `access-changed`, `login-fails` or `open-ports`.

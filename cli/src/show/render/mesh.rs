@@ -107,6 +107,9 @@ pub(crate) fn node_state(node: &Node) -> String {
     if node.cut_off.is_some() {
         return "isolated".into();
     }
+    if node.quarantined_unix_ms.is_some() && node.liveness != Some("lost") {
+        return "quarantined".into();
+    }
     if node.probation_until_unix_ms.is_some() && node.liveness != Some("lost") {
         return "probation".into();
     }

@@ -37,7 +37,7 @@ pub(crate) fn tone(word: &str) -> Tone {
         | "probation" | "open" | "throttled" | "lower" | "suspects" | "accused" | "flooded" | "shielded"
         | "blind" | "expiring" | "not-loaded" | "unprotected" => Tone::Warn,
         "no quorum" | "differs" | "silent" | "lost" | "down" | "vacant" | "contested" | "unable"
-        | "no limit" | "cut off" | "isolated" | "missing" | "proves" | "expired" => Tone::Bad,
+        | "no limit" | "cut off" | "isolated" | "quarantined" | "missing" | "proves" | "expired" => Tone::Bad,
         _ => Tone::Plain,
     }
 }

@@ -39,6 +39,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
         );
     }
     wrong.extend(mesh.nodes.iter().filter_map(|node| node.cut_off.as_ref()).map(isolation_advice));
+    wrong.extend(mesh.nodes.iter().filter_map(quarantine_advice));
     let urgent = ["outbound-flood", "inbound-flood", "sensor-blind"];
     let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     wrong.extend(urgent.into_iter().flat_map(about).filter_map(alarm));
@@ -148,6 +149,14 @@ fn isolation_advice(isolated: &IsolatedNode) -> String {
          with `stead readmit {node}=ADDRESS --out DIR`, or remove it with `stead remove {node}`.",
         list(by)
     )
+}
+
+fn quarantine_advice(node: &Node) -> Option<String> {
+    let (name, since) = (&node.name, crate::words::date(node.quarantined_unix_ms?));
+    Some(format!(
+        "{name} is in quarantine since {since}: no data is taken from it, and it serves only if no other server can. `stead incidents` \
+         shows why. If you caused this, run `stead accept {name}`. If not, run `stead isolate {name}`."
+    ))
 }
 
 /// A flood, or a sensor without input.

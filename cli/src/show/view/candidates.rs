@@ -77,6 +77,9 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
         reasons.push("is isolated: `stead cases` shows why".into());
         return reasons;
     }
+    if agreement.state().is_some_and(|state| state.quarantines.contains_key(&member.id)) {
+        reasons.push(format!("is in quarantine: `stead accept {}` ends that", member.name));
+    }
     if member.standing == Standing::Drained {
         reasons.push(format!("is drained: `stead undrain {}` lets it serve again", member.name));
     }

@@ -11,6 +11,7 @@ mod incident;
 mod node;
 mod rates;
 mod service;
+pub(crate) mod tokens;
 mod traffic;
 mod transport;
 pub(crate) mod unfinished;

@@ -34,6 +34,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
             Standing::Active | Standing::Drained => None,
         }),
         cut_off: state.and_then(|state| super::cases::isolated_node(state, id)),
+        quarantined_unix_ms: state.and_then(|state| Some(state.quarantines.get(&id)?.unix_ms)),
         opinion,
         details,
         via: heard.via.as_ref().map(ToString::to_string),

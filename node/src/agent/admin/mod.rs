@@ -17,6 +17,7 @@ use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::recovery::Part;
+use stead_proto::site::tokens::TokenUse;
 use stead_proto::state::State;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -29,6 +30,8 @@ use crate::features::{self, Links};
 use crate::metrics;
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+/// A change of a challenge is several requests to a DNS service.
+const CHALLENGE_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A request's origin, which decides whether it may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +109,30 @@ impl Admin {
                     Answer::Release,
                 )
             }
+            Request::Undo(name, undo) if requester == Requester::Operator => {
+                let data_dir = self.data_dir.clone();
+                let preview = tokio::task::spawn_blocking(move || {
+                    features::files::preview_undo(&data_dir, &name, undo)
+                })
+                .await;
+                preview.map_or_else(|error| unavailable(error.to_string()), Answer::Undo)
+            }
+            Request::UseToken(certificate, wanted) => {
+                let (uses, state) = (self.links.token_uses.clone(), self.state.borrow().clone());
+                let (Requester::Peer(peer), true) = (requester, state.token_server() == Some(self.me)) else {
+                    return unavailable(
+                        "only nodes may send this request, and only to the token server".into(),
+                    );
+                };
+                match tokio::task::spawn_blocking(move || uses.grant(&state, peer, &certificate, wanted))
+                    .await
+                {
+                    Ok(used) => {
+                        used.map_or_else(|failure| unavailable(failure.to_string()), Answer::TokenUsed)
+                    }
+                    Err(error) => unavailable(error.to_string()),
+                }
+            }
             Request::Secrets => {
                 let Requester::Peer(peer) = requester else {
                     return unavailable("only nodes may send this request".into());
@@ -115,9 +142,11 @@ impl Admin {
                     features::blocking(move || features::rebuild::secrets::hand_over(&state, me, peer)).await;
                 files.map_or_else(|error| unavailable(error.to_string()), Answer::Secrets)
             }
-            Request::Survey(_) | Request::Inspect | Request::Forecast | Request::Release(_) => {
-                unavailable("only operators may send this request".into())
-            }
+            Request::Survey(_)
+            | Request::Inspect
+            | Request::Forecast
+            | Request::Release(_)
+            | Request::Undo(..) => unavailable("only operators may send this request".into()),
             Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
@@ -132,7 +161,9 @@ impl Admin {
                 if node == admin.me {
                     return admin.status().await;
                 }
-                let passed = rpc::forward(&*admin.carrier, node, &request, admin.version(), STATUS_DEADLINE);
+                let asks_service = matches!(request, Request::UseToken(_, TokenUse::Challenge { .. }));
+                let within = if asks_service { CHALLENGE_DEADLINE } else { STATUS_DEADLINE };
+                let passed = rpc::forward(&*admin.carrier, node, &request, admin.version(), within);
                 passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
             })
         })
@@ -159,6 +190,8 @@ impl Admin {
             | Answer::Forecast(_)
             | Answer::Secrets(_)
             | Answer::Release(_)
+            | Answer::Undo(_)
+            | Answer::TokenUsed(_)
             | Answer::Survey(_) => None,
         }
     }

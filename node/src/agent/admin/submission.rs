@@ -184,6 +184,8 @@ impl Admin {
             | Answer::Secrets(_)
             | Answer::Release(_)
             | Answer::Inspection(_)
+            | Answer::Undo(_)
+            | Answer::TokenUsed(_)
             | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
@@ -207,6 +209,8 @@ impl Admin {
             | Answer::Secrets(_)
             | Answer::Release(_)
             | Answer::Inspection(_)
+            | Answer::Undo(_)
+            | Answer::TokenUsed(_)
             | Answer::Survey(_) => return false,
         };
         let mut states = self.state.clone();

@@ -134,6 +134,7 @@ impl Drivers {
                 self.serve(endpoint, *serving, silent_since);
             }
             DriverJob::Release { endpoint, serving } => self.release(&endpoint, &serving),
+            DriverJob::Route(destinations) => self.routing.route_to(destinations),
             DriverJob::Announce => self.announce_again(),
             DriverJob::CheckAddresses => self.looks = true,
         }
@@ -150,7 +151,7 @@ impl Drivers {
     fn serve(&mut self, endpoint: Name, serving: Serving, silent_since: Option<Instant>) {
         let now = clock::now();
         if serving.spec.driver.is_routed() {
-            self.routing.tell(&endpoint, Some(serving.epoch), self.jobs.lease(&endpoint));
+            self.routing.tell(&endpoint, Some(serving.epoch));
         }
         let done = match &serving.spec.driver {
             Driver::Exec(command) => {
@@ -172,7 +173,7 @@ impl Drivers {
 
     fn release(&mut self, endpoint: &Name, serving: &Serving) {
         self.served.remove(endpoint);
-        self.routing.tell(endpoint, None, self.jobs.lease(endpoint));
+        self.routing.tell(endpoint, None);
         let done = match (&serving.spec.driver, &mut self.vip) {
             (Driver::Exec(command), _) => {
                 exec::run(command, "release", endpoint, serving, || self.maintain_addresses())
@@ -343,6 +344,7 @@ mod tests {
         let context = RoutingInputs {
             me: NodeId(1),
             public: Vec::new(),
+            data_dir: std::path::PathBuf::new(),
             states,
             forwarding: tokio::sync::watch::channel(Arc::default()).1,
             events,

@@ -29,6 +29,8 @@ pub(crate) enum DriverJob {
     },
     /// Release the address.
     Release { endpoint: Name, serving: Box<Serving> },
+    /// Route visitors as the token server.
+    Route(BTreeMap<Name, stead_proto::site::tokens::Destination>),
     /// Announce all addresses, because neighbours may have forgotten them during an outage.
     Announce,
     /// Check that the claimed addresses still exist.
@@ -39,7 +41,7 @@ impl DriverJob {
     const fn endpoint(&self) -> Option<&Name> {
         match self {
             Self::Serve { endpoint, .. } | Self::Release { endpoint, .. } => Some(endpoint),
-            Self::Announce | Self::CheckAddresses => None,
+            Self::Route(_) | Self::Announce | Self::CheckAddresses => None,
         }
     }
 
@@ -51,7 +53,7 @@ impl DriverJob {
             Self::Release { serving: old, .. } => {
                 old.spec.address == serving.spec.address && old.spec.driver == serving.spec.driver
             }
-            Self::Serve { .. } | Self::Announce | Self::CheckAddresses => true,
+            Self::Serve { .. } | Self::Route(_) | Self::Announce | Self::CheckAddresses => true,
         }
     }
 }
@@ -228,7 +230,10 @@ mod tests {
     fn rank(job: &DriverJob) -> u32 {
         match job {
             DriverJob::Serve { serving, .. } => serving.epoch.rank,
-            DriverJob::Release { .. } | DriverJob::Announce | DriverJob::CheckAddresses => u32::MAX,
+            DriverJob::Release { .. }
+            | DriverJob::Route(_)
+            | DriverJob::Announce
+            | DriverJob::CheckAddresses => u32::MAX,
         }
     }
 

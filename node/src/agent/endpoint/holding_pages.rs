@@ -10,7 +10,7 @@ use super::addresses::arrivals;
 use crate::holding::{HoldingPage, Page, TlsKeys, serve_with_tls};
 use crate::log_events;
 
-/// How often a page that could not be shown is tried again.
+/// How often a page that could not be shown, or whose helper has ended, is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The wanted and the active pages.
@@ -62,7 +62,8 @@ impl Pages {
     async fn show_missing(&mut self) {
         self.tried = Some(Instant::now());
         for (endpoint, spec) in &self.wanted {
-            if self.awaits_certificate(endpoint, spec) && !self.keys.is_empty() {
+            let has_failed = self.active.get_mut(endpoint).into_iter().flatten().any(HoldingPage::has_failed);
+            if has_failed || self.awaits_certificate(endpoint, spec) && !self.keys.is_empty() {
                 stop(self.active.remove(endpoint).unwrap_or_default()).await;
             }
             if self.active.contains_key(endpoint) {
@@ -99,8 +100,7 @@ impl Pages {
 
     /// The time until the next retry is due.
     pub(crate) fn retry_after(&self) -> Duration {
-        let awaits = self.wanted.iter().any(|(endpoint, spec)| self.awaits_certificate(endpoint, spec));
-        if self.wanted.len() == self.active.len() && !awaits {
+        if self.wanted.is_empty() {
             return Duration::MAX;
         }
         self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))

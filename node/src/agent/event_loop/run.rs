@@ -144,6 +144,7 @@ impl EventLoop {
                 Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
                 Effect::StopServing { endpoint, serving } => self.release(endpoint, *serving),
                 Effect::Forward(forwarding) => drop(self.forwarding.send_replace(forwarding.into())),
+                Effect::Route(destinations) => self.driver.tell(DriverJob::Route(destinations)),
                 Effect::ResetDeadManTimer => self.dead_man_timer.reset(self.clock.now()),
                 Effect::Isolate(member) => self.isolate(&member),
                 Effect::IsolateSelf => {

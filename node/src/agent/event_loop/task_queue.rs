@@ -53,6 +53,7 @@ impl TaskQueue {
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }
             | Task::DatabasePeers(_)
+            | Task::Insist { .. }
             | Task::ReloadState
             | Task::Campaign { .. }
             | Task::SetMembership { .. }
@@ -150,6 +151,7 @@ mod tests {
     fn a_waiting_fence_is_replaced_only_by_one_for_the_same_node() {
         let fence = |node| {
             Task::Fence(stead_proto::features::fence::FenceOrder {
+                has_tokens: false,
                 node: stead_proto::id::NodeId(node),
                 epoch: 1,
                 command: Vec::new(),

@@ -24,6 +24,7 @@ use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
 
 use crate::agent::endpoint::holding_pages::Pages;
+use crate::agent::peers::{carrier::Carrier, rpc};
 use crate::agent::stored::history::HistoryFile;
 use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::base::clock;
@@ -38,6 +39,7 @@ const FENCE_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) struct Worker {
     pub(crate) consensus: Arc<Consensus>,
+    pub(crate) carrier: Arc<dyn Carrier>,
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) joined: Arc<AtomicBool>,
@@ -69,6 +71,7 @@ impl Worker {
             };
             match task {
                 Task::Propose { proposal, command } => self.propose(proposal, *command),
+                Task::Insist { leader, command } => self.insist(leader, *command),
                 Task::Campaign { highest_term } => self.campaign(highest_term),
                 Task::ReloadState => self.reload_state(),
                 Task::Check(check) => self.run_check(check),
@@ -126,7 +129,7 @@ impl Worker {
                     );
                     self.joined.store(false, Ordering::Release);
                 }
-                Task::Rejoin(beyond) => match rejoin(&self.consensus, beyond).await {
+                Task::Rejoin(beyond) => match rejoin(&self.consensus, &beyond).await {
                     Ok(()) => {
                         tracing::warn!(
                             event = %log_events::AGENT_RESTORED,
@@ -184,6 +187,11 @@ impl Worker {
             };
             let _ = events.send(Event::Proposed { proposal, done }).await;
         });
+    }
+
+    fn insist(&self, leader: NodeId, command: Command) {
+        let (carrier, version) = (self.carrier.clone(), self.states.borrow().version);
+        tokio::spawn(async move { rpc::insist(&*carrier, leader, &command, version).await });
     }
 
     fn run_check(&self, check: ExternalCheck) {

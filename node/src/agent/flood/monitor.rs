@@ -311,7 +311,7 @@ fn search() -> Option<Receiver<Vec<String>>> {
         let mut named: Vec<String> = owners
             .map(|owner| {
                 let program = owner.program.unwrap_or_default();
-                format!("{}[{}] {program}", owner.command, owner.pid).trim_end().to_owned()
+                format!("{}[{}] of {} {program}", owner.command, owner.pid, owner.user).trim_end().to_owned()
             })
             .collect();
         named.sort();

@@ -1,4 +1,4 @@
-//! Requests on the Raft plane: Raft frames, forwarded operator requests, dumps, files and releases.
+//! Requests on the Raft plane: Raft frames, forwarded operator requests, entries that are due, dumps, files and releases.
 //!
 //! A request is one type byte and the frame, so Raft frames need no envelope.
 
@@ -9,8 +9,9 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use stead_proto::admin;
 use stead_proto::codec::{self, CodecError, versions::MeshVersion};
+use stead_proto::command::Command;
 use stead_proto::id::NodeId;
-use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
+use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, COMMAND_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 use super::carrier::Carrier;
 use crate::consensus::{RaftClient, RaftClientError};
@@ -21,7 +22,9 @@ const ADMIN: u8 = 1;
 pub(crate) const DUMP: u8 = 2;
 pub(crate) const FILES: u8 = 3;
 pub(crate) const RELEASE: u8 = 4;
+const INSIST: u8 = 5;
 
+const INSIST_DEADLINE: Duration = Duration::from_secs(2);
 /// A chunk crosses a line of 1 Mbit/s in a third of this.
 const BULK_DEADLINE: Duration = Duration::from_secs(15);
 
@@ -33,6 +36,8 @@ pub(crate) enum PeerRequest<'a> {
     Dump(&'a [u8]),
     Files(&'a [u8]),
     Release(&'a [u8]),
+    /// An entry that a follower waits for.
+    Insist(Box<Command>),
 }
 
 impl<'a> PeerRequest<'a> {
@@ -45,6 +50,7 @@ impl<'a> PeerRequest<'a> {
             Some((&DUMP, body)) => Ok(Self::Dump(body)),
             Some((&FILES, body)) => Ok(Self::Files(body)),
             Some((&RELEASE, body)) => Ok(Self::Release(body)),
+            Some((&INSIST, body)) => Ok(Self::Insist(codec::decode(body, COMMAND_FRAME_BYTES_MAX)?)),
             Some(_) | None => Err(CodecError::Malformed),
         }
     }
@@ -64,6 +70,14 @@ pub(crate) async fn forward(
         why: format!("unreadable answer from {to}: {error}"),
         unknown: true,
     }))
+}
+
+/// Sends the leader an entry that is due. The core repeats that until the entry is in the log, so no answer is needed.
+pub(crate) async fn insist(carrier: &dyn Carrier, leader: NodeId, command: &Command, version: MeshVersion) {
+    if let Ok(body) = command.encode_for(version) {
+        let sent = carrier.call(leader, frame(INSIST, &body), INSIST_DEADLINE, 0).await;
+        tracing::debug!(%leader, ?sent, "sent the leader an entry that is due");
+    }
 }
 
 /// Makes calls of one kind: [`DUMP`], [`FILES`] or [`RELEASE`].

@@ -16,7 +16,7 @@ pub(crate) const INCARNATION_KEY: &str = "incarnation";
 pub(crate) const META_DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Records that this server was restored from an old image, and may have forgotten votes and log entries up to this point.
-pub(crate) async fn rejoin(consensus: &Consensus, beyond: Memory) -> Result<(), AgentError> {
+pub(crate) async fn rejoin(consensus: &Consensus, beyond: &Memory) -> Result<(), AgentError> {
     let bytes = |number: u64| codec::encode(&number, COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
     let steps = async {
         // An unknown machine: so the next start waits until no other machine with this node's key is connected.

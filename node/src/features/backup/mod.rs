@@ -14,6 +14,7 @@ mod recovery;
 mod repository;
 mod scratch;
 mod transfer;
+mod unit;
 
 pub use error::Error;
 pub use program::Program;

@@ -114,25 +114,25 @@ pub(super) async fn recover(
 ) -> Result<Program, Error> {
     let spec = site.databases.get(of).ok_or_else(|| Error::Refused(format!("there is no database {of}")))?;
     let needed = programs_of(&spec.installation).join("postgres");
-    let mut command = match goal {
-        Goal::Proof(proof) => {
-            let mut command =
-                scratch::command(directory, &[RECOVER, scratch::ASK_POSTGRES].concat(), &needed)?;
-            command.envs(scratch::question(proof));
-            command
-        }
+    let end =
+        pieces.last().map_or(0, |last| last.reach().lsn).saturating_sub(UNREPLAYED_BYTES_MAX).to_string();
+    let target;
+    let start = |script, variables: &[_]| {
+        Program::start(&mut scratch::command(
+            directory,
+            &[RECOVER, script].concat(),
+            &needed,
+            &[variables, &[("LSN", end.as_str())]].concat(),
+        )?)
+    };
+    let mut server = match goal {
+        Goal::Proof(proof) => start(scratch::ASK_POSTGRES, &scratch::question(proof))?,
         Goal::DumpAt(unix_ms) => {
-            let target =
-                i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-            let mut command = scratch::command(directory, &[RECOVER, DUMP].concat(), &needed)?;
-            command
-                .env("TARGET", target.unwrap_or(jiff::Timestamp::MAX).strftime("%F %T%.3f+00").to_string());
-            command
+            let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+            target = time.unwrap_or(jiff::Timestamp::MAX).strftime("%F %T%.3f+00").to_string();
+            start(DUMP, &[("TARGET", &target)])?
         }
     };
-    let end = pieces.last().map_or(0, |last| last.reach().lsn);
-    let mut server =
-        Program::start(command.env("LSN", end.saturating_sub(UNREPLAYED_BYTES_MAX).to_string()))?;
     for piece in pieces {
         let mut reader = repository.read_piece(piece)?;
         while let Some(chunk) = reader.read().await? {

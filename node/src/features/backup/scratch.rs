@@ -1,7 +1,7 @@
 //! The scratch server that a dump is restored into.
 //!
-//! **Invariant.** A dump is a program from another server. It runs as `nobody` without a network, and none of its
-//! processes outlives the proof.
+//! **Invariant.** A dump is a program from another server. It runs in a [unit](super::unit), or else as `nobody` without a network, and
+//! none of its processes outlives the proof.
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, chown};
@@ -16,6 +16,7 @@ use tokio::process::Command;
 
 use super::error::Error;
 use super::program::Program;
+use super::unit;
 use crate::features::database::programs_of;
 
 /// `initdb` needs a user that has a name.
@@ -110,23 +111,33 @@ pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> 
         None if is_directory(site, of) => (UNPACK.into(), "/bin/tar".into()),
         None => (UNPACK_SQLITE.into(), "/usr/bin/sqlite3".into()),
     };
-    Program::start(command(directory, &script, &needed)?.envs(question(proof)))
+    Program::start(&mut command(directory, &script, &needed, &question(proof))?)
 }
 
 /// Makes `directory`, and a confined command that runs `script` there. It finds the programs beside `needed`.
-pub(super) fn command(directory: &Path, script: &str, needed: &Path) -> Result<Command, Error> {
+pub(super) fn command(
+    directory: &Path,
+    script: &str,
+    needed: &Path,
+    variables: &[(&str, &str)],
+) -> Result<Command, Error> {
     if !needed.exists() {
         let needed = needed.display();
         return Err(Error::Refused(format!(
             "{needed} is missing. Install it there, or leave this server out of `prove.on`"
         )));
     }
-    let made = fs::DirBuilder::new().mode(0o700).create(directory);
-    made.and_then(|()| chown(directory, Some(NOBODY), Some(NOBODY))).map_err(Error::at(directory))?;
+    let (made, has_unit) = (fs::DirBuilder::new().mode(0o700).create(directory), unit::is_available());
+    let user = Some(if has_unit { unit::USER } else { NOBODY });
+    made.and_then(|()| chown(directory, user, user)).map_err(Error::at(directory))?;
+    let path = format!("{}:/usr/bin:/bin", needed.with_file_name("").display());
+    let variables =
+        [variables, &[("PATH", &path), ("LC_ALL", "C"), ("SETTINGS", POSTGRES_SETTINGS)]].concat();
+    if has_unit {
+        return unit::command(directory, script, &variables).map_err(Error::at(directory));
+    }
     let mut command = Command::new("/bin/sh");
-    command.args(["-ec", script]).uid(NOBODY).gid(NOBODY).current_dir(directory).env_clear();
-    command.env("PATH", format!("{}:/usr/bin:/bin", needed.with_file_name("").display()));
-    command.envs([("LC_ALL", "C"), ("SETTINGS", POSTGRES_SETTINGS)]);
+    command.args(["-ec", script]).uid(NOBODY).gid(NOBODY).current_dir(directory).env_clear().envs(variables);
     crate::base::sys::confine(&mut command)?;
     Ok(command)
 }
@@ -159,5 +170,6 @@ fn is_directory(site: &Site, name: &Name) -> bool {
 }
 
 pub(super) async fn remove(directory: &Path) -> Result<(), Error> {
+    unit::stop(directory).await;
     Program::start(&mut crate::base::disk::remove_command([directory]))?.finish().await.map(drop)
 }

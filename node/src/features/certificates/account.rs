@@ -1,7 +1,7 @@
 //! The key of a server's ACME account, and the signed form of a request (RFC 7515).
 //!
 //! The key is derived from the DNS token, the mesh and the node. So a peer can revoke an isolated server's
-//! certificate from the account that ordered it, although no key was ever sent. This grants nothing new: the
+//! certificate from the account that ordered it, although that server never sent its key. This grants nothing new: the
 //! token alone is enough to order and revoke. A new token means new accounts, which an isolated server cannot use.
 
 use std::fs;
@@ -26,18 +26,13 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn derive(token_file: &str, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
-        let mut token = Zeroizing::new(fs::read(token_file).map_err(Error::file(token_file))?);
-        // Copies of the file may differ in line endings and byte order mark.
-        token.retain(u8::is_ascii_graphic);
-        let purpose = format!("stead acme account v1 {cluster} {}", node.0);
-        let scalar = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &token), purpose.as_bytes());
+    pub(super) fn of(scalar: &[u8]) -> Result<Self, Error> {
         // ring signs, but has no way from a scalar to its public key.
-        let secret = p256::SecretKey::from_slice(scalar.as_ref()).map_err(|_| Error::Key)?;
+        let secret = p256::SecretKey::from_slice(scalar).map_err(|_| Error::Key)?;
         let public = secret.public_key().to_sec1_point(false);
         let key = EcdsaKeyPair::from_private_key_and_public_key(
             &ES256,
-            scalar.as_ref(),
+            scalar,
             public.as_bytes(),
             &SystemRandom::new(),
         );
@@ -75,6 +70,15 @@ impl Account {
     }
 }
 
+/// The secret of a node's account.
+pub(super) fn derive_secret(token_file: &str, cluster: ClusterId, node: NodeId) -> Result<hmac::Tag, Error> {
+    let mut token = Zeroizing::new(fs::read(token_file).map_err(Error::file(token_file))?);
+    // Copies of the file may differ in line endings and byte order mark.
+    token.retain(u8::is_ascii_graphic);
+    let purpose = format!("stead acme account v1 {cluster} {}", node.0);
+    Ok(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &token), purpose.as_bytes()))
+}
+
 pub(super) fn base64(bytes: impl AsRef<[u8]>) -> String {
     Base64UrlUnpadded::encode_string(bytes.as_ref())
 }
@@ -88,9 +92,13 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let thumbprint = |token: &str, node| {
             fs::write(&file, token).unwrap();
-            Account::derive(file.path().to_str().unwrap(), ClusterId([7; 32]), NodeId(node))
-                .unwrap()
-                .thumbprint()
+            Account::of(
+                derive_secret(file.path().to_str().unwrap(), ClusterId([7; 32]), NodeId(node))
+                    .unwrap()
+                    .as_ref(),
+            )
+            .unwrap()
+            .thumbprint()
         };
         // Computed with Python's `cryptography`.
         let known = "flN5jjkCx4mSQR__tGCLB0UzCiu98rl5ZhK2DcmjNBs";

@@ -23,6 +23,8 @@ pub(super) enum Error {
     Malformed(&'static str),
     #[error("cannot publish the DNS challenge: {0}")]
     Dns(String),
+    #[error("{0}")]
+    Token(String),
     #[error("{}: {}", path.display(), crate::base::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("the group {0} is not in /etc/group: create it, or write its number")]

@@ -12,7 +12,6 @@ use std::os::unix::fs::{PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use rustls::sign::CertifiedKey;
 use serde::{Serialize, de::DeserializeOwned};
 use stead_proto::features::certificates::seen::CertificateClaim;
@@ -23,6 +22,7 @@ use super::error::Error;
 use super::x509::Leaf;
 use crate::base::ciphers;
 use crate::base::replace::{self, Replacement};
+use crate::holding::{Pem, certified_key};
 
 const CHAIN: &str = "fullchain.pem";
 const KEY: &str = "privkey.pem";
@@ -48,12 +48,12 @@ pub(super) struct Directory {
 impl Pair {
     pub(super) fn parse(chain_pem: String, key_pem: String) -> Option<Self> {
         let key_pem = Zeroizing::new(key_pem);
-        let chain: Vec<_> =
-            CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<_, _>>().ok()?;
-        let (leaf, key) =
-            (Leaf::parse(chain.first()?)?, PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).ok()?);
-        let key = Arc::new(CertifiedKey::from_der(chain, key, &ciphers::provider()).ok()?);
-        Some(Self { chain_pem, key_pem, leaf, key })
+        let key = Arc::new(certified_key(&chain_pem, &key_pem)?);
+        Some(Self { leaf: Leaf::parse(key.cert.first()?)?, chain_pem, key_pem, key })
+    }
+
+    pub(super) fn pem(&self) -> Pem {
+        Pem { hosts: self.leaf.names.clone(), chain: self.chain_pem.clone(), key: self.key_pem.to_string() }
     }
 
     pub(super) fn claim(&self, name: &Name, cluster: ClusterId, node: NodeId) -> Option<CertificateClaim> {
@@ -91,6 +91,7 @@ impl Directory {
         let uses_a = fs::read_link(self.path.join(CURRENT)).is_ok_and(|to| to == Path::new(".a"));
         let next = Path::new(if uses_a { ".b" } else { ".a" });
         let directory = self.path.join(next);
+        crate::base::disk::ensure_own_parents(&directory)?;
         make_dir(&directory)?;
         let combined = Zeroizing::new(format!("{}\n{}", pair.chain_pem.trim_end(), *pair.key_pem));
         for (file, text) in [(CHAIN, &pair.chain_pem), (KEY, &*pair.key_pem), (COMBINED, &*combined)] {

@@ -15,8 +15,10 @@ mod renewer;
 mod revoker;
 #[cfg(test)]
 mod tests;
+mod token;
 mod x509;
 
+pub(crate) use token::TokenUses;
 pub use x509::Leaf;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use stead_proto::dns::Dns;
 use stead_proto::limits::CERTIFICATE_NAMES_MAX;
 
 use super::account::{Account, base64};
@@ -79,7 +78,7 @@ impl Client<'_> {
     /// Proves control of all names of an order, and returns the order.
     pub(super) fn authorize(&mut self, url: &str) -> Result<Reply, Error> {
         let validated = self.poll(url, &[]).and_then(|order| self.validate(&order));
-        delete_challenges(&self.job.spec.dns, &self.challenges_file);
+        delete_challenges(self.job, &self.challenges_file);
         validated?;
         self.poll(url, &["pending"])
     }
@@ -123,7 +122,7 @@ impl Client<'_> {
         let earlier: Vec<Challenge> = files::load(&self.challenges_file);
         let earlier = earlier.iter().filter(|record| !records.contains(record)).take(CERTIFICATE_NAMES_MAX);
         files::store(&self.challenges_file, &records.iter().chain(earlier).collect::<Vec<_>>())?;
-        let add = || records.iter().try_for_each(|record| record.change(dns, TextChange::Add));
+        let add = || records.iter().try_for_each(|record| self.job.change_challenge(record, TextChange::Add));
         add().map_err(|failure| Error::Dns(failure.to_string()))?;
         let servers = NameServers::find(dns).map_err(|error| Error::Dns(error.to_string()))?;
         let (begun, mut added) = (Instant::now(), Instant::now());
@@ -172,9 +171,9 @@ impl Client<'_> {
 }
 
 /// Deletes the challenges that `file` lists. Those that cannot be deleted stay listed for the next order.
-fn delete_challenges(dns: &Dns, file: &Path) {
+fn delete_challenges(job: &Job, file: &Path) {
     let mut records: Vec<Challenge> = files::load(file);
-    records.retain(|record| record.change(dns, TextChange::Delete).is_err());
+    records.retain(|record| job.change_challenge(record, TextChange::Delete).is_err());
     if let Err(error) = files::store(file, &records) {
         tracing::debug!(%error, "cannot note that the DNS challenges are deleted");
     }

@@ -152,7 +152,7 @@ impl<'a> Renewer<'a> {
             self.claim = revocable.and_then(|pair| pair.claim(name, self.job.cluster(), context.me));
         }
         if let Some(pair) = &pair {
-            keys.insert(name.clone(), pair.leaf.names.clone(), pair.key.clone());
+            keys.insert(name.clone(), pair.pem());
         }
         self.claim.iter().for_each(|claim| claims.offer(context.me, claim.clone()));
         self.installed = pair;
@@ -170,7 +170,7 @@ impl<'a> Renewer<'a> {
     }
 
     fn account(&self) -> Result<Account, Error> {
-        Account::derive(&self.job.spec.dns.token_file, self.job.cluster(), self.job.context.me)
+        self.job.account_of(self.job.context.me)
     }
 
     /// The installed certificate, unless it is a placeholder, lacks a name, or is from the previous CA.

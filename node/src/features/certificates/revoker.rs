@@ -146,7 +146,7 @@ impl<'a> Revoker<'a> {
         if owned.expires_s < ca.clock.now_s() {
             return Ok(());
         }
-        let account = |node| Account::derive(&job.spec.dns.token_file, job.cluster(), node);
+        let account = |node| job.account_of(node);
         match ca.find(account(owned.node)?).and_then(|owner| request_revocation(&mut ca, &owner, owned)) {
             // The server has another token, or has closed its account. Any account that controls the names may
             // revoke too (RFC 8555 §7.6).

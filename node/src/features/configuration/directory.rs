@@ -25,10 +25,12 @@ impl Directory {
     }
 
     pub(crate) fn mark_loaded(&self, digest: &Digest) -> io::Result<()> {
+        crate::base::disk::ensure_own_parents(&self.0)?;
         fs::write(self.sibling("loaded"), digest)
     }
 
     pub(crate) fn install(&self, tree: &Tree) -> io::Result<()> {
+        crate::base::disk::ensure_own_parents(&self.0)?;
         let [one, other] = ["1", "2"].map(|version| self.sibling(version));
         let in_use = fs::read_link(&self.0).ok().filter(|target| [&one, &other].contains(&target));
         if in_use.is_none() && self.0.symlink_metadata().is_ok() {

@@ -1,5 +1,6 @@
 //! The local database server, of whichever engine.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
@@ -65,6 +66,9 @@ impl Installed {
             ));
         }
         let is_off = local.server.position().is_none();
+        // The advice of each engine has these words.
+        local.needs_no_password =
+            local.unsafe_setting.as_ref().is_some_and(|advice| advice.contains("will connect from"));
         Local { is_being_upgraded: is_off && packages::is_busy(&Root::of_this_server()), ..local }
     }
 
@@ -80,6 +84,23 @@ impl Installed {
         match self {
             Self::Postgres(it) => it.keep_log(ms).await,
             Self::MariaDb(_) => Ok(()),
+        }
+    }
+
+    /// See [`super::previous`].
+    pub(super) fn expire_previous(&self, is_absent: bool) {
+        let (side, script) = match self {
+            Self::Postgres(it) => it.expiry(),
+            Self::MariaDb(it) => it.expiry(),
+        };
+        super::previous::expire(side, script, is_absent);
+    }
+
+    /// On a primary: lets these copies, and no others, do nothing but receive the log. For PostgreSQL, the relay sees to that.
+    pub(super) async fn restrict(&mut self, quarantined: &BTreeSet<NodeId>) -> Result<(), Error> {
+        match self {
+            Self::Postgres(_) => Ok(()),
+            Self::MariaDb(it) => it.restrict(quarantined).await,
         }
     }
 

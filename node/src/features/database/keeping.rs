@@ -1,10 +1,9 @@
 //! The loop of one database on this server: look at it, let the keeper decide, publish, act.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::database::relay::Target;
+use stead_proto::features::database::relay::{RelayActivity, Target};
 use stead_proto::features::database::spec::DatabaseSpec;
 use stead_proto::features::database::{
     Action, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step,
@@ -33,16 +32,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const LOOK_SOON: Duration = Duration::from_millis(2);
 /// How often a missing installation is looked for.
 const FIND_EVERY: Duration = Duration::from_secs(2);
-/// How often the log that backups no longer need is let go.
-const KEEP_LOG_EVERY: Duration = Duration::from_secs(60);
+const TIDY_EVERY: Duration = Duration::from_secs(60);
 
 /// What the keepers of this server share.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) password: Arc<Password>,
     pub(super) peers: watch::Receiver<Peers>,
-    /// The servers that the relay reaches.
-    pub(super) connected: watch::Receiver<BTreeSet<NodeId>>,
+    /// What the relay has said last, without its number of sessions.
+    pub(super) activity: watch::Receiver<RelayActivity>,
     pub(super) is_shutting_down: watch::Receiver<bool>,
     pub(super) updates: mpsc::Sender<Update>,
 }
@@ -95,9 +93,10 @@ impl Keeping {
     /// Runs until the settings change.
     async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
         let mut keeper = Keeper::new(crate::base::sys::random(), self.confirmed.last, Rules::SOUND);
-        let mut is_primary = false;
+        let (mut is_primary, mut restricted) = (false, None);
         loop {
-            let local = installed.observe().await;
+            let mut local = installed.observe().await;
+            local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
             let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
             if *self.shared.is_shutting_down.borrow() {
                 keeper.begin_shutdown();
@@ -115,7 +114,14 @@ impl Keeping {
                 // A rewind or a new copy drops it.
                 self.log_kept = None;
             } else if pause == LOOK_EVERY {
-                self.keep_log(&mut installed, state.log_kept_ms(&self.name)).await;
+                self.tidy(&mut installed, &state).await;
+            }
+            if seen.stage != Stage::Primary || action.is_some() {
+                restricted = None;
+            } else if restricted != Some(state.quarantined())
+                && installed.restrict(&state.quarantined()).await.is_ok()
+            {
+                restricted = Some(state.quarantined());
             }
             if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
                 let result = self.act(&mut installed, &action, record, seen).await;
@@ -125,7 +131,7 @@ impl Keeping {
                 () = sleep(pause) => {}
                 Ok(()) = self.context.states.changed() => {}
                 Ok(()) = self.shared.peers.changed() => {}
-                Ok(()) = self.shared.connected.changed() => {}
+                Ok(()) = self.shared.activity.changed() => {}
             }
         }
         if self.spec().is_none() {
@@ -143,11 +149,18 @@ impl Keeping {
         }
     }
 
-    async fn keep_log(&mut self, installed: &mut Installed, ms: Option<u64>) {
-        if self.log_kept.is_some_and(|(before, at)| before == ms && at.elapsed() < KEEP_LOG_EVERY) {
+    /// Lets go of the log and the previous data that are no longer needed.
+    async fn tidy(&mut self, installed: &mut Installed, state: &State) {
+        let ms = state.log_kept_ms(&self.name);
+        if self.log_kept.is_some_and(|(before, at)| before == ms && at.elapsed() < TIDY_EVERY) {
             return;
         }
         self.log_kept = Some((ms, Instant::now()));
+        self.keep_log(installed, ms).await;
+        installed.expire_previous(state.absence.is_some());
+    }
+
+    async fn keep_log(&self, installed: &mut Installed, ms: Option<u64>) {
         if let Err(error) = installed.keep_log(ms).await {
             tracing::warn!(
                 event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
@@ -157,7 +170,7 @@ impl Keeping {
     }
 
     fn decide(&mut self, keeper: &mut Keeper, state: &State, spec: &DatabaseSpec, local: &Local) -> Step {
-        let (name, connected) = (&self.name, self.shared.connected.borrow_and_update().clone());
+        let (name, connected) = (&self.name, self.shared.activity.borrow_and_update().connected.clone());
         let all = self.shared.peers.borrow_and_update();
         let seen = |node: NodeId| Some((node, all.get(&node)?.seen.as_ref()?.copies.get(name)?.clone()));
         keeper.step(&Facts {
@@ -169,6 +182,7 @@ impl Keeping {
             record: state.databases.get(name),
             servers: &state.database_servers(name),
             in_service: &state.database_candidates(name),
+            quarantined: &state.quarantined(),
             first: state.database_origin(name),
             voters: state.config.voters.len(),
             holder: state.database_holder(name),

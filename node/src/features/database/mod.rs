@@ -18,6 +18,7 @@ mod mariadb;
 mod password;
 mod peers;
 mod postgres;
+mod previous;
 mod program;
 pub mod relay;
 mod session;
@@ -29,7 +30,7 @@ pub(crate) use peers::Peers;
 pub(crate) use postgres::programs_of;
 pub use session::Session;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -64,7 +65,7 @@ pub(crate) struct Databases {
     relay: Handle<Relay>,
     /// The last table, when it was sent, and the answer.
     sent: Option<(RelayTable, Instant, std::io::Result<RelayActivity>)>,
-    connected: watch::Sender<BTreeSet<NodeId>>,
+    activity: watch::Sender<RelayActivity>,
     unreached_since: BTreeMap<NodeId, Instant>,
     tasks: JoinSet<()>,
     copies: BTreeMap<Name, LocalCopy>,
@@ -87,21 +88,21 @@ impl Databases {
         is_shutting_down: watch::Receiver<bool>,
     ) -> Self {
         let (update_sender, updates) = mpsc::channel(DATABASES_MAX);
-        let connected = watch::Sender::default();
+        let activity = watch::Sender::default();
         let (me, password) = (context.me, Arc::new(Password::of(context.me, identity)));
         Self {
             context,
             shared: Shared {
                 password,
                 peers,
-                connected: connected.subscribe(),
+                activity: activity.subscribe(),
                 is_shutting_down,
                 updates: update_sender,
             },
             updates,
             relay: Handle::new(me, config, identity, log_events::RELAY_STARTED),
             sent: None,
-            connected,
+            activity,
             unreached_since: BTreeMap::new(),
             tasks: JoinSet::new(),
             copies: BTreeMap::new(),
@@ -163,8 +164,8 @@ impl Databases {
         } else {
             self.relay.send(&table).await
         };
-        let connected = answer.as_ref().map(|activity| activity.connected.clone()).unwrap_or_default();
-        self.connected.send_if_modified(|before| std::mem::replace(before, connected) != *before);
+        let activity = RelayActivity { sessions: 0, ..answer.as_ref().ok().cloned().unwrap_or_default() };
+        self.activity.send_if_modified(|before| std::mem::replace(before, activity) != *before);
         self.sent = Some((table, Instant::now(), answer));
     }
 
@@ -173,7 +174,11 @@ impl Databases {
         let route = |(name, record): (&Name, &stead_proto::features::database::Record)| {
             let target = self.copies.get(name).and_then(|copy| copy.target.clone());
             let mut target = target.filter(|(epoch, _)| *epoch == record.epoch).map(|(_, target)| target);
-            target.iter_mut().for_each(|target| target.access.keeps_sessions &= self.relay.is_current());
+            // The relay of an earlier release could not read these.
+            if let Some(target) = target.as_mut().filter(|_| !self.relay.is_current()) {
+                target.access.keeps_sessions = false;
+                target.access.quarantined.clear();
+            }
             let spec = state.site.databases.get(name)?;
             Some((
                 spec.port,

@@ -167,7 +167,9 @@ impl Relay {
         loop {
             let route = self.table.borrow().routes.get(&opening.port)?.clone();
             // MariaDB says goodbye to its primary when it is promoted, and would wait for itself.
-            if route.primary == self.me && opening.client == Client::Copy(self.me) {
+            let is_own_copy =
+                matches!(opening.client, Client::Copy(node) | Client::CopyWithSql(node) if node == self.me);
+            if route.primary == self.me && is_own_copy {
                 return None;
             }
             let attempt = async {

@@ -6,18 +6,22 @@ mod revoke;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::fence::spec::{FenceAction, FenceStep};
-use stead_proto::id::Name;
+use stead_proto::id::{Name, NodeId};
 
 use crate::api::Failure;
 use crate::floating::{is_identifier, machine};
 
 /// The first and the longest pause before a step is checked again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+
+/// The nodes whose credentials this agent has revoked. A later attempt finds none.
+static REVOKED: Mutex<BTreeSet<NodeId>> = Mutex::new(BTreeSet::new());
 
 /// Reads whether a step is done, and requests it if not.
 type Advance<'a> = Box<dyn Fn() -> Result<bool, Failure> + 'a>;
@@ -51,7 +55,22 @@ pub fn run(order: &FenceOrder, within: Duration) -> Result<(), Incomplete> {
             .map(|step| step.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     });
-    let problems = problems(&order.steps, &results, &order.name);
+    let mut problems = problems(&order.steps, &results, &order.name);
+    let mut revocations =
+        order.steps.iter().zip(&results).filter(|(step, _)| step.action == FenceAction::Revoke);
+    let mut revoked = REVOKED.lock().unwrap_or_else(PoisonError::into_inner);
+    if revocations.clone().any(|(_, result)| *result == Ok(true)) {
+        revoked.insert(order.node);
+    }
+    if let Some((step, _)) = revocations
+        .next()
+        .filter(|_| problems.is_empty() && order.has_tokens && !revoked.contains(&order.node))
+    {
+        problems.push(format!(
+            "its token may still work, so replace it by hand. {}",
+            no_credentials(step, &order.name)
+        ));
+    }
     if problems.is_empty() { Ok(()) } else { Err(Incomplete(problems)) }
 }
 
@@ -93,7 +112,7 @@ fn problems(steps: &[FenceStep], results: &[Result<bool, Failure>], name: &Name)
     }
     let (revocations, machines): (Vec<_>, Vec<_>) =
         steps.iter().zip(results).partition(|(step, _)| step.action == FenceAction::Revoke);
-    // A witness has no credentials, and an earlier attempt may have revoked them. So they count only if nothing else is asked for.
+    // Not every server has credentials. So they count here only if nothing else is asked for.
     let decisive = if machines.is_empty() { revocations } else { machines };
     match decisive.first().filter(|_| decisive.iter().all(|(_, result)| **result == Ok(false))) {
         None => Vec::new(),

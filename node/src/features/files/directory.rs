@@ -67,11 +67,13 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
             (followers, since) = (BTreeMap::new(), Instant::now());
         }
         let pause = job.half().max(scan.as_ref().map_or(Duration::ZERO, |scan| scan.cost * PAUSE_PER_WORK));
-        let peers = job.context.states.borrow().files_servers(&job.name);
+        let peers = job.context.states.borrow().files_sources(&job.name, job.context.me);
         followers.retain(|node, _| peers.contains(node));
-        for peer in peers.into_iter().filter(|peer| *peer != job.context.me && scan.is_ok()) {
+        for peer in peers.into_iter().filter(|_| scan.is_ok()) {
             let ask = |question| job.ask(runtime, peer, question);
-            has_more |= followers.entry(peer).or_default().pull(replica, ask, Instant::now() + pause);
+            let mut follower = followers.remove(&peer).unwrap_or_default();
+            has_more |= follower.pull(replica, (peer, &followers), ask, Instant::now() + pause);
+            followers.insert(peer, follower);
         }
         stored.update(replica);
         let mut seen = seen(job, replica, &scan, &followers, since, PATIENCE + 4 * pause);
@@ -98,6 +100,7 @@ fn obey(replica: &Replica, brake: &mut Brake, request: FilesRequest) -> io::Resu
         }
         FilesOrder::Accept(_) | FilesOrder::Reject => FilesAnswer::Done,
         FilesOrder::Restore(unix_ms) => FilesAnswer::RestoredFiles(replica.restore(request.index, unix_ms)?),
+        FilesOrder::Undo(undo) => FilesAnswer::RestoredFiles(replica.undo(request.index, undo)?),
     };
     brake.answer(request, answer);
     // Otherwise the next agent would find the rejected files in the index, and hold their loss again.

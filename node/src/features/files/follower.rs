@@ -2,12 +2,14 @@
 //!
 //! **Invariant.** A file that fails, or a peer that is slow, does not hold up the others for long.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::{Entry, FilePath};
+use stead_proto::id::NodeId;
 
+use super::job::PATIENCE;
 use super::messages::{Answer, Cursor, Question};
 use super::replica::Replica;
 
@@ -19,6 +21,8 @@ const FETCH_BYTES_PER_MS_MIN: u64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
+    /// Since when each change waits for its author's own word.
+    deferred: BTreeMap<FilePath, Instant>,
     cursor: Cursor,
     waiting: VecDeque<(FilePath, Entry)>,
     /// Whether the last pull has taken anything.
@@ -38,10 +42,12 @@ impl Follower {
     }
 
     /// Works until `end` at least, if there is work. `ask` returns `None` if the peer does not answer. Returns
-    /// whether more could be done at once.
+    /// whether more could be done at once. A change that another peer has made is taken from that one if possible, so that an undo of
+    /// this peer's changes leaves it alone.
     pub(super) fn pull(
         &mut self,
         replica: &Replica,
+        (peer, others): (NodeId, &BTreeMap<NodeId, Self>),
         ask: impl Fn(Question) -> Option<Answer>,
         end: Instant,
     ) -> bool {
@@ -55,6 +61,17 @@ impl Follower {
         for _ in 0..self.waiting.len() {
             let Some((path, entry)) = self.waiting.pop_front() else { break };
             let begun = Instant::now();
+            if let Some(author) = entry.author().and_then(|author| others.get(&author)) {
+                let since = self.deferred.remove(&path).unwrap_or(begun);
+                let is_heard = author.heard_at.is_some_and(|at| at.elapsed() < PATIENCE);
+                let is_news = replica.with_index(|index| index.hash_of(&path))
+                    != entry.content.map(|content| content.hash);
+                if is_news && is_heard && author.complete_at < Some(since) && since.elapsed() < PATIENCE {
+                    self.deferred.insert(path.clone(), since);
+                    self.waiting.push_back((path, entry));
+                    continue;
+                }
+            }
             let read = |offset| {
                 let is_in_time =
                     begun.elapsed() < FETCH_GRACE + Duration::from_millis(offset / FETCH_BYTES_PER_MS_MIN);
@@ -63,7 +80,7 @@ impl Follower {
                     Some(_) | None => Err(io::ErrorKind::TimedOut.into()),
                 }
             };
-            let taken = replica.take(&path, &entry, read);
+            let taken = replica.take(peer, &path, &entry, read);
             self.failure.take_if(|(failed, _)| *failed == path && taken.is_ok());
             if let Err(error) = &taken {
                 self.failure.get_or_insert_with(|| (path.clone(), crate::base::disk::explain(error)));
@@ -78,6 +95,10 @@ impl Follower {
         }
         if self.waiting.is_empty() {
             (self.complete_at, self.failure) = (self.listed_at.or(self.complete_at), None);
+            self.deferred.clear();
+            if self.listed_at.is_some() {
+                replica.receiver.end_filling();
+            }
         }
         self.has_progress && self.listed_at.is_none()
     }

@@ -51,6 +51,19 @@ impl Index {
         self.files.insert(path.clone(), Known { entry, stamp, sequence: self.sequence });
     }
 
+    pub(super) fn hash_of(&self, path: &FilePath) -> Option<[u8; 32]> {
+        Some(self.files.get(path)?.entry.content?.hash)
+    }
+
+    /// Keeps only so many of the latest deletions.
+    pub(super) fn forget_deletions(&mut self, keep: usize) {
+        let deleted = self.files.values().filter(|known| known.entry.content.is_none());
+        let mut sequences = Vec::from_iter(deleted.map(|known| known.sequence));
+        sequences.sort_unstable();
+        let first = sequences.get(sequences.len().saturating_sub(keep)).copied().unwrap_or(u64::MAX);
+        self.files.retain(|_, known| known.entry.content.is_some() || known.sequence >= first);
+    }
+
     /// The first changes after `sequence`, and the sequence that they reach.
     pub(super) fn changes(&self, sequence: u64) -> (Vec<(FilePath, Entry)>, u64) {
         if sequence >= self.sequence {

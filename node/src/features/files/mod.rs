@@ -9,7 +9,9 @@ mod brake;
 mod directory;
 mod follower;
 mod index;
+mod intake;
 mod job;
+mod journal;
 mod messages;
 mod replica;
 mod sqlite;
@@ -26,6 +28,7 @@ use std::time::Duration;
 
 use stead_proto::codec;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::undo::{LISTED_MAX, Undo, UndoPreview};
 use stead_proto::id::Name;
 use stead_proto::limits::{DIRECTORIES_MAX, FILES_SERVERS_MAX};
 use tokio::process::Command;
@@ -113,6 +116,27 @@ pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
     Ok(command)
 }
 
+/// What an undo would change in a directory, by its stored index. Blocks.
+pub(crate) fn preview_undo(data_dir: &Path, name: &Name, undo: Undo) -> UndoPreview {
+    let home = home(data_dir, name);
+    let (index, runs) = (
+        index::Index::load(&home.join("index")).unwrap_or_default(),
+        journal::runs(&trash::Trash(home.join("trash")), undo),
+    );
+    let mut preview = UndoPreview { senders: runs.senders.clone(), ..UndoPreview::default() };
+    for (path, deed) in runs.iter().filter_map(|(path, run)| Some((path, run.deed(index.hash_of(path))?))) {
+        *preview.counts.entry(deed).or_default() += 1;
+        if preview.listed.len() < LISTED_MAX {
+            preview.listed.push((path.clone(), deed));
+        }
+    }
+    preview
+}
+
+fn home(data_dir: &Path, name: &Name) -> PathBuf {
+    data_dir.join("files").join(name.as_str())
+}
+
 fn start(
     context: &Context,
     call: &Call,
@@ -120,11 +144,11 @@ fn start(
     name: &Name,
     spec: &FilesSpec,
 ) -> std::io::Result<(Shared, thread::JoinHandle<()>)> {
-    let home = context.data_dir.join("files").join(name.as_str());
+    let home = home(&context.data_dir, name);
     let shared = match spec.kind {
-        FilesKind::Directory => {
-            Shared::Directory(Replica::open(context.me, Path::new(&spec.path), home.clone()).into())
-        }
+        FilesKind::Directory => Shared::Directory(
+            Replica::open(context.me, Path::new(&spec.path), home.clone(), spec.intake).into(),
+        ),
         FilesKind::Sqlite { .. } => Shared::Sqlite(Arc::default()),
     };
     let job = job::Job {

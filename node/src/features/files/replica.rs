@@ -6,20 +6,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Metadata};
 use std::io::{self, Read as _, SeekFrom, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use sha2::{Digest as _, Sha256};
 use stead_proto::features::files::brake::Losses;
+use stead_proto::features::files::spec::Intake;
+use stead_proto::features::files::undo::{Deed, Undo};
 use stead_proto::features::files::{Content, Entry, FilePath, Merge};
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
 
 use super::index::{Index, Known};
+use super::intake::Receiver;
 use super::messages::{Answer, CHUNK_BYTES, Cursor, Question};
-use super::trash::Trash;
+use super::trash::{Trash, make_directory};
 use super::tree::{Partial, Tree, Unusable, modified_unix_ms};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room, explain};
@@ -35,12 +38,15 @@ pub(super) struct Replica {
     path: PathBuf,
     /// For the index and the trash.
     home: PathBuf,
+    pub(super) receiver: Receiver,
     inner: RwLock<Inner>,
 }
 
 #[derive(Default)]
 struct Inner {
     index: Index,
+    /// How many files the last scan has found, and peers have added since.
+    files: usize,
     /// Random. Sequences of another run mean nothing.
     run: u64,
     /// The directory, and when its last scan began. `None` while it is not usable.
@@ -76,11 +82,12 @@ enum Found {
 }
 
 impl Replica {
-    pub(super) fn open(me: NodeId, path: &Path, home: PathBuf) -> Self {
+    pub(super) fn open(me: NodeId, path: &Path, home: PathBuf, intake: Intake) -> Self {
         let index = Index::load(&home.join("index")).unwrap_or_default();
         Self {
             me,
             path: path.into(),
+            receiver: Receiver::new(intake, &home),
             home,
             inner: Inner { index, run: crate::base::sys::random(), ..Inner::default() }.into(),
         }
@@ -94,7 +101,7 @@ impl Replica {
     pub(super) fn store(&self) -> io::Result<()> {
         let now = clock::unix_ms();
         self.inner_mut().index.files.retain(|_, known| !known.entry.is_expired(now));
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.home)?;
+        make_directory(&self.home)?;
         self.trash().expire(now);
         self.inner().index.store(&self.home.join("index"))
     }
@@ -141,6 +148,7 @@ impl Replica {
     /// the file meanwhile, so that it must be tried again.
     pub(super) fn take(
         &self,
+        from: NodeId,
         path: &FilePath,
         entry: &Entry,
         read: impl FnMut(u64) -> io::Result<Vec<u8>>,
@@ -158,8 +166,9 @@ impl Replica {
         if !entry.is_plausible(clock::unix_ms()) {
             return Err(io::Error::other("its version is from the future. Check the servers' clocks"));
         }
+        // Invented deletions must not leave no room for names.
         if self.known(path).is_none() && self.inner().index.files.len() >= 2 * FILES_MAX {
-            return Err(io::Error::other("too many files have been there in the last 60 days"));
+            self.inner_mut().index.forget_deletions(FILES_MAX / 2);
         }
         // A look at the file would pass on a deletion that no scan has judged.
         if self
@@ -184,18 +193,21 @@ impl Replica {
             }
             Merge::Take(next) | Merge::TakeBeside(next) => next,
         };
-        let fetched = next.content.map(|content| fetch(tree.begin()?, &content, read)).transpose()?;
+        let old = self.known(path).and_then(|known| known.entry.content);
+        // The next scan would fail, and with it all copying.
+        if old.is_none() && self.inner().files >= FILES_MAX {
+            return Err(io::Error::other(format!("the directory {}", Unusable::TooManyFiles)));
+        }
+        let admitted = self.receiver.admit(from, &self.path, path, [old, next.content])?;
+        let arriving =
+            next.content.map(|content| Content { mode: self.receiver.rules.mode(content.mode), ..content });
+        let fetched = arriving.map(|content| fetch(tree.begin()?, &content, read)).transpose()?;
         if fetched.as_ref().is_some_and(Option::is_none) {
             return Ok(false);
         }
-        let loser = self
-            .known(path)
-            .and_then(|known| known.entry.content)
-            .filter(|_| matches!(merge, Merge::TakeBeside(_)));
+        let loser = old.filter(|_| matches!(merge, Merge::TakeBeside(_)));
         let beside = loser.and_then(|loser| path.for_conflict(loser.hash));
-        if let Some(old) = tree.read(path)?.filter(|_| beside.is_none()) {
-            self.trash().keep(path, old)?;
-        }
+        tree.read(path)?.map(|old| self.receiver.keep(&admitted, old)).transpose()?;
         if decide()? != merge {
             return Ok(false);
         }
@@ -203,14 +215,16 @@ impl Replica {
             tree.remove(path, beside.as_ref())?;
         }
         fetched.flatten().map(|partial| tree.install(&partial, path)).transpose()?;
+        self.inner_mut().files += usize::from(old.is_none() || beside.is_some());
         self.inner_mut().index.put(path, next.clone(), None);
-        Ok(true)
+        self.receiver.record(admitted).map(|()| true)
     }
 
     /// Has the lost files fetched again, for the request with this log index. Older ones in their places go to the trash.
     pub(super) fn reject(&self, index: u64) -> io::Result<()> {
         let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
         let lost = self.inner().lost.clone();
+        self.receiver.begin_filling()?;
         for path in lost.keys() {
             if let Some(older) = tree.read(path)? {
                 self.trash().keep_for(index, path, older)?;
@@ -229,16 +243,42 @@ impl Replica {
         let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
         let mut count = 0_u32;
         for (path, place) in self.trash().since(unix_ms) {
-            let (mut kept, mut partial) = (File::open(place)?, tree.begin()?);
-            let found = kept.metadata()?;
-            ensure_room(&partial.file, found.len())?;
-            io::copy(&mut kept, &mut partial.file)?;
-            partial.seal(mode_of(&found), clock::unix_ms())?;
-            tree.read(&path)?.map(|present| self.trash().keep_for(index, &path, present)).transpose()?;
-            tree.install(&partial, &path)?;
+            self.put_back(&tree, index, &path, Some(&place))?;
             count = count.saturating_add(1);
         }
         Ok(count)
+    }
+
+    /// Takes back a peer's changes, for the request with this log index. Returns of how many files.
+    pub(super) fn undo(&self, index: u64, undo: Undo) -> io::Result<u32> {
+        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let runs = super::journal::runs(self.trash(), undo);
+        let mut count = 0_u32;
+        // A file that was added may have the name of a directory that comes back, or the reverse.
+        let (added, others): (Vec<_>, Vec<_>) = runs.iter().partition(|(_, run)| run.before.is_none());
+        for (path, run) in added.into_iter().chain(others) {
+            if self.refresh(&tree, path)?
+                && run.deed(self.inner().index.hash_of(path)).is_some_and(Deed::is_undone)
+            {
+                self.put_back(&tree, index, path, run.kept.as_deref())?;
+                // No scan must hold this as a mass deletion.
+                self.refresh(&tree, path)?;
+                count = count.saturating_add(1);
+            }
+        }
+        Ok(count)
+    }
+
+    /// Replaces a file by one from the trash, or deletes it. What is there now goes to the trash.
+    fn put_back(&self, tree: &Tree, index: u64, path: &FilePath, place: Option<&Path>) -> io::Result<()> {
+        tree.read(path)?.map(|present| self.trash().keep_for(index, path, present)).transpose()?;
+        let Some(place) = place else { return tree.remove(path, None) };
+        let (mut kept, mut partial) = (File::open(place)?, tree.begin()?);
+        let found = kept.metadata()?;
+        ensure_room(&partial.file, found.len())?;
+        io::copy(&mut kept, &mut partial.file)?;
+        partial.seal(mode_of(&found), clock::unix_ms())?;
+        tree.install(&partial, path)
     }
 
     fn scan_tree(&self, tree: &Tree, braking: Braking) -> Result<Scan, Unusable> {
@@ -250,9 +290,13 @@ impl Replica {
         if tree.marker() != Some(self.inner().index.id) {
             let (index, run) =
                 (Index { id: crate::base::sys::random(), ..Index::default() }, crate::base::sys::random());
-            tree.mark(index.id).map_err(Unusable::after_write)?;
+            self.receiver
+                .begin_filling()
+                .and_then(|()| tree.mark(index.id))
+                .map_err(Unusable::after_write)?;
             *self.inner_mut() = Inner { index, run, ..Inner::default() };
         }
+        self.inner_mut().files = walk.files.len();
         let is_new = self.inner().index.sequence == 0;
         let mut scan = Scan { skipped: walk.skipped, failure: walk.failure, ..Scan::default() };
         let (doubtful, mut lost) = self.doubtful(&walk.files, braking);
@@ -341,7 +385,13 @@ impl Replica {
     fn record(&self, path: &FilePath, content: Option<Content>, stamp: Option<Stamp>, unix_ms: u64) {
         let Inner { index, lost, .. } = &mut *self.inner_mut();
         lost.remove(path);
-        match Entry::changed(index.files.get(path).map(|known| &known.entry), content, self.me, unix_ms) {
+        let before = index.files.get(path).map(|known| &known.entry);
+        // The bits that a file has lost on its arrival are no change.
+        let sent = before.and_then(|entry| entry.content).filter(|sent| {
+            content
+                .is_some_and(|now| now.hash == sent.hash && now.mode == self.receiver.rules.mode(sent.mode))
+        });
+        match Entry::changed(before, sent.or(content), self.me, unix_ms) {
             Some(entry) => index.put(path, entry, stamp),
             None => index.files.get_mut(path).into_iter().for_each(|known| known.stamp = stamp),
         }
@@ -351,8 +401,8 @@ impl Replica {
         self.inner().index.files.get(path).cloned()
     }
 
-    fn trash(&self) -> Trash {
-        Trash(self.home.join("trash"))
+    const fn trash(&self) -> &Trash {
+        &self.receiver.trash
     }
 
     fn inner(&self) -> RwLockReadGuard<'_, Inner> {

@@ -10,6 +10,8 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use sha2::{Digest as _, Sha256};
 use stead_proto::features::files::history::KEPT_MS;
+use stead_proto::features::files::spec::Intake;
+use stead_proto::features::files::undo::{Deed, Undo};
 use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::id::NodeId;
 use stead_proto::limits::DAY_MS;
@@ -21,7 +23,7 @@ const NOBODY: u32 = 65_534;
 
 struct Server {
     replica: Replica,
-    followers: BTreeMap<usize, Follower>,
+    followers: BTreeMap<NodeId, Follower>,
     run: u64,
     directory: tempfile::TempDir,
 }
@@ -75,7 +77,8 @@ fn many_files_and_a_large_one_arrive_with_their_modes_and_times() {
     settle(&mut all);
     assert!(all[0].files() == all[1].files() && all[1].files().len() == 261);
     let [there, here] = [0, 1].map(|at| fs::metadata(all[at].path("large")).unwrap());
-    assert_eq!((here.mode() & 0o7777, here.mtime(), here.uid()), (0o750, there.mtime(), there.uid()));
+    assert_eq!((here.mode() & 0o7777, here.mtime(), here.uid()), (0o640, there.mtime(), there.uid()));
+    assert_eq!(there.mode() & 0o777, 0o750, "the lost bits are no change");
 }
 
 #[test]
@@ -89,10 +92,82 @@ fn what_a_peer_deletes_or_overwrites_is_in_the_trash() {
     fs::remove_file(all[0].path("deleted")).unwrap();
     settle(&mut all);
     assert_eq!(all[1].files(), [("d/changed".into(), "third".into())].into());
-    let trash = super::trash::Trash(all[1].directory.path().join("home/trash"));
-    assert_eq!(Vec::from_iter(read_all(&trash.0).into_values()), ["first", "first"]);
+    let trash = super::trash::Trash(all[1].directory.path().join("agent/files/uploads/trash"));
+    let first = read_all(&trash.0).into_iter().filter(|(name, _)| !name.contains(".stead-"));
+    assert_eq!(Vec::from_iter(first.map(|(_, content)| content)), ["first", "first"]);
     trash.expire(crate::base::clock::unix_ms() + KEPT_MS + 2 * DAY_MS);
     assert!(read_all(&trash.0).is_empty());
+}
+
+#[test]
+fn an_undo_takes_back_the_changes_of_one_peer_and_nothing_else() {
+    let mut all = servers::<3>();
+    ["defaced", "deleted", "repaired", "twice"].iter().for_each(|name| all[1].write(name, "good"));
+    settle(&mut all);
+    let undo = Undo { node: id(1), since_unix_ms: crate::base::clock::unix_ms() };
+    for content in ["bad", "worse"] {
+        ["defaced", "repaired", "twice"].iter().for_each(|name| all[1].write(name, content));
+        (0..20).for_each(|number| all[1].write(&format!("shell/{number}"), &format!("{content}{number}")));
+        settle(&mut all);
+    }
+    fs::remove_file(all[1].path("deleted")).unwrap();
+    ["repaired", "twice"].iter().for_each(|name| all[0].write(name, "honest"));
+    all[0].write("new", "honest");
+    all[0].scan();
+    // The third server hears of the honest changes from the hostile one first.
+    [(1, 0), (2, 1)].into_iter().for_each(|(to, from)| pull(&mut all, to, from));
+    settle(&mut all);
+    all[1].write("twice", "bad again");
+    settle(&mut all);
+
+    all[0].replica.store().unwrap();
+    let preview =
+        super::preview_undo(&all[0].directory.path().join("agent"), &"uploads".parse().unwrap(), undo);
+    assert_eq!(
+        preview.counts,
+        [(Deed::Added, 20), (Deed::Changed, 2), (Deed::Deleted, 1), (Deed::Superseded, 1)].into()
+    );
+    assert_eq!([0, 2, 0].map(|at| all[at].replica.undo(7, undo).unwrap()), [23, 23, 0]);
+    settle(&mut all);
+    let wanted = [
+        ("defaced", "good"),
+        ("deleted", "good"),
+        ("new", "honest"),
+        ("repaired", "honest"),
+        ("twice", "honest"),
+    ];
+    assert_eq!(
+        all.map(|server| server.files()),
+        [0; 3].map(|_| wanted.map(|(name, text)| (name.into(), text.into())).into())
+    );
+}
+
+#[test]
+fn a_peer_beyond_its_quota_is_paused_also_after_a_restart_and_another_is_not() {
+    let (mut all, intake) = (servers::<3>(), Intake { quota_mb: Some(1), ..Intake::default() });
+    let restart = |server: &mut Server| {
+        let top = server.directory.path().canonicalize().unwrap();
+        server.replica.store().unwrap();
+        server.replica = Replica::open(id(0), &top.join("files"), top.join("agent/files/uploads"), intake);
+        server.scan();
+    };
+    all[1].write("first filling", &"x".repeat(2_000_000));
+    restart(&mut all[0]);
+    settle(&mut all);
+    for (from, name, arrives) in [(1, "a", true), (1, "b", false), (2, "c", true)] {
+        all[from].write(name, &name.repeat(600_000));
+        all[from].scan();
+        restart(&mut all[0]);
+        let (mut follower, end) = (Follower::default(), Instant::now() + Duration::from_secs(60));
+        follower.pull(
+            &all[0].replica,
+            (id(from), &BTreeMap::new()),
+            |question| Some(all[from].replica.answer(&question)),
+            end,
+        );
+        assert_eq!(all[0].path(name).exists(), arrives, "{name}");
+        assert_eq!(follower.failure.is_some_and(|(_, why)| why.contains("raise `quota`")), !arrives);
+    }
 }
 
 #[test]
@@ -206,7 +281,10 @@ fn a_hostile_peer_gets_through_no_link_and_installs_no_false_content() {
             modified_unix_ms: u64::MAX,
         };
         let entry = Entry { version: vec![(NodeId(9), at)], content: Some(content) };
-        server.replica.take(&FilePath::try_from(Vec::from(path)).unwrap(), &entry, |_| Ok(sent.into())).ok()
+        server
+            .replica
+            .take(id(9), &FilePath::try_from(Vec::from(path)).unwrap(), &entry, |_| Ok(sent.into()))
+            .ok()
     };
     assert_eq!(
         [offer("link/a", 1, b"evil"), offer("a", u64::MAX, b"evil"), offer("a", 1, b"good")],
@@ -257,24 +335,30 @@ fn servers<const N: usize>() -> [Server; N] {
     })
 }
 
+fn id(at: usize) -> NodeId {
+    NodeId(at.try_into().unwrap())
+}
+
 fn open(at: usize, directory: &Path) -> Replica {
     Replica::open(
-        NodeId(at.try_into().unwrap()),
+        id(at),
         &directory.canonicalize().unwrap().join("files"),
-        directory.join("home"),
+        directory.join("agent/files/uploads"),
+        Intake::default(),
     )
 }
 
 fn pull(all: &mut [Server], to: usize, from: usize) {
     all[to].scan();
-    let mut follower = all[to].followers.remove(&from).unwrap_or_default();
+    let mut follower = all[to].followers.remove(&id(from)).unwrap_or_default();
     follower.pull(
         &all[to].replica,
+        (id(from), &all[to].followers),
         |question| Some(all[from].replica.answer(&question)),
         Instant::now() + Duration::from_secs(60),
     );
     assert_eq!(follower.failure, None);
-    all[to].followers.insert(from, follower);
+    all[to].followers.insert(id(from), follower);
 }
 
 /// Enough rounds for a conflict between three, and for the copies of its losers.

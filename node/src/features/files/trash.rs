@@ -1,11 +1,12 @@
 //! Files that were deleted or replaced because another server has done so.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::history::{KEPT_MS, KEPT_MS_MIN};
@@ -13,24 +14,41 @@ use stead_proto::limits::FREE_BYTES_MIN;
 
 use super::tree::modified_unix_ms;
 use crate::base::clock;
-use crate::base::disk::{ensure_room, free_bytes};
+use crate::base::disk::{ensure_room, free_bytes, total_and_free_bytes};
 use crate::base::replace::{self, Replacement};
 
 /// With less room, the trash is emptied sooner. Copying stops at half of this.
 const ROOMY_BYTES: u64 = 2 * FREE_BYTES_MIN;
+const LATER: &str = ".stead-later";
 
 /// Has a directory for each day.
 pub(super) struct Trash(pub(super) PathBuf);
 
 impl Trash {
-    /// Only a file's first version of each day is kept, so a peer cannot push it out by further changes.
-    pub(super) fn keep(&self, path: &FilePath, file: File) -> io::Result<()> {
-        self.keep_in(&day(clock::unix_ms()), path, file)
+    /// Where a file's first version of a day is kept. A peer cannot push that out by further changes.
+    pub(super) fn first_place(&self, unix_ms: u64, path: &FilePath) -> PathBuf {
+        self.0.join(day(unix_ms)).join(OsStr::from_bytes(path.as_bytes()))
+    }
+
+    /// Where a later version is kept for an undo, while [`Self::has_spare_room`].
+    pub(super) fn later_place(&self, unix_ms: u64, hash: [u8; 32]) -> PathBuf {
+        self.0.join(day(unix_ms)).join(LATER).join(super::journal::name_of(hash))
+    }
+
+    pub(super) fn has_spare_room(&self) -> bool {
+        total_and_free_bytes(&self.0)
+            .is_some_and(|[total, free]| free >= (total / 5).clamp(ROOMY_BYTES, 10 * ROOMY_BYTES))
+    }
+
+    pub(super) fn make_day(&self, unix_ms: u64) -> io::Result<PathBuf> {
+        let directory = self.0.join(day(unix_ms));
+        make_directory(&directory).map(|()| directory)
     }
 
     /// Keeps what the operator's request with this log index replaces, whatever else has happened that day.
     pub(super) fn keep_for(&self, index: u64, path: &FilePath, file: File) -> io::Result<()> {
-        self.keep_in(&format!("{}-command-{index}", day(clock::unix_ms())), path, file)
+        let directory = self.0.join(format!("{}-command-{index}", day(clock::unix_ms())));
+        self.keep_at(&directory.join(OsStr::from_bytes(path.as_bytes())), file)
     }
 
     /// For each file, the first version that came here at or after that time.
@@ -60,13 +78,13 @@ impl Trash {
         first.into_iter().map(|(path, (_, place))| (path, place)).collect()
     }
 
-    fn keep_in(&self, directory: &str, path: &FilePath, mut file: File) -> io::Result<()> {
-        let place = self.0.join(directory).join(std::ffi::OsStr::from_bytes(path.as_bytes()));
+    /// Does nothing if that place is taken.
+    pub(super) fn keep_at(&self, place: &Path, mut file: File) -> io::Result<()> {
         if place.is_file() {
             return Ok(());
         }
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(place.parent().unwrap_or(&self.0))?;
-        let (found, mut replacement) = (file.metadata()?, Replacement::by_way_of(self.0.join("new"), &place));
+        make_directory(place.parent().unwrap_or(&self.0))?;
+        let (found, mut replacement) = (file.metadata()?, Replacement::by_way_of(self.0.join("new"), place));
         let copy = replacement.create(replace::PRIVATE)?;
         ensure_room(copy, found.len())?;
         io::copy(&mut file, copy)?;
@@ -78,17 +96,25 @@ impl Trash {
     pub(super) fn expire(&self, now_unix_ms: u64) {
         let is_roomy = free_bytes(&self.0).is_none_or(|free| free >= ROOMY_BYTES);
         let oldest = day(now_unix_ms.saturating_sub(if is_roomy { KEPT_MS } else { KEPT_MS_MIN }));
-        for entry in
-            fs::read_dir(&self.0).into_iter().flatten().flatten().filter(|entry| *entry.file_name() < *oldest)
-        {
-            // It is tried again soon.
-            let _ = fs::remove_dir_all(entry.path());
+        let mut days = Vec::from_iter(fs::read_dir(&self.0).into_iter().flatten().flatten());
+        days.sort_by_key(fs::DirEntry::file_name);
+        // What fails is tried again soon.
+        for entry in days {
+            if *entry.file_name() < *oldest {
+                let _ = fs::remove_dir_all(entry.path());
+            } else if !self.has_spare_room() {
+                let _ = fs::remove_dir_all(entry.path().join(LATER));
+            }
         }
     }
 }
 
+pub(super) fn make_directory(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
 /// Such as `2027-01-15`, in UTC.
-fn day(unix_ms: u64) -> String {
+pub(super) fn day(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     time.unwrap_or_default().strftime("%Y-%m-%d").to_string()
 }

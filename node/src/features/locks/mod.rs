@@ -59,7 +59,7 @@ pub(crate) fn accounts(state: &State, node: NodeId) -> BTreeSet<Account> {
             .flat_map(|policy| &policy.steps)
             .map(|step| account(&step.service, &step.token_file, &step.server)),
     );
-    for spec in site.endpoints.values().filter(|_| state.is_server(node)) {
+    for spec in site.endpoints.values().filter(|_| state.has_tokens(node)) {
         if let Driver::FloatingIp(it) = &spec.driver {
             all.insert(account(&it.service, &it.token_file, &it.server));
         }

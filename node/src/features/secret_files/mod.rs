@@ -31,12 +31,32 @@ pub(crate) async fn run(mut context: Context, missing: watch::Sender<Vec<Fallbac
 fn look(state: &State, me: NodeId) -> Vec<FallbackSeen> {
     let Some(member) = state.members.get(&me) else { return Vec::new() };
     let is_missing = |path: &&str| !std::fs::metadata(path).is_ok_and(|file| file.len() > 0);
-    let part = |path| FallbackSeen {
-        part: PART.into(),
+    let part = |part: &str, remedy| FallbackSeen {
+        part: part.into(),
         rung: "none".into(),
         best: false,
         cost: String::new(),
-        remedy: format!("{path} is missing, and the site needs it. Copy it there, with mode 600"),
+        remedy,
     };
-    state.site.files_needed_on(&member.name, member.role).into_iter().filter(is_missing).map(part).collect()
+    let missing =
+        |path| part(PART, format!("{path} is missing, and the site needs it. Copy it there, with mode 600"));
+    let spare = |path| {
+        part(
+            "token protection",
+            format!("{path} is not needed here, and an intruder could use it. Delete it"),
+        )
+    };
+    let needed = state.site.files_needed_on(&member.name, member.role);
+    let unneeded = state
+        .site
+        .token_files()
+        .into_iter()
+        .filter(|path| state.site.tokens.is_some() && !needed.contains(path));
+    needed
+        .iter()
+        .copied()
+        .filter(is_missing)
+        .map(missing)
+        .chain(unneeded.filter(|path| !is_missing(path)).map(spare))
+        .collect()
 }

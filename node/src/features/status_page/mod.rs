@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::features::{Context, blocking};
-use crate::holding::{self, Response, TlsKeys};
+use crate::holding::{self, ChosenBy, Response, Responses, TlsKeys};
 use crate::service;
 use render::Files;
 use view::View;
@@ -27,9 +27,6 @@ use view::View;
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 /// The timeout of the `publish` command, and the pause after a failure.
 const PUBLISH_WITHIN: Duration = Duration::from_secs(60);
-
-/// The responses for the page, the feed, and any other path.
-struct Responses([Arc<Response>; 3]);
 
 /// Runs until the agent ends.
 pub(crate) async fn run(context: Context, keys: TlsKeys) {
@@ -43,22 +40,24 @@ async fn serve(
     keys: TlsKeys,
     publication: watch::Sender<Option<(Vec<String>, Files)>>,
 ) {
-    let (responses, mut servers) = (watch::Sender::new(Responses::of(&Files::default())), JoinSet::new());
-    // The port, and whether there is a certificate.
+    let (responses, mut servers) = (watch::Sender::new(responses_of(&Files::default())), JoinSet::new());
     let (mut bound, mut warned) = (None, None);
     loop {
         let is_open = bound.is_some();
         let state = context.state_where(|state| is_open || state.site.status.is_some()).await;
         if let Some((spec, status)) = state.site.status.as_ref().zip(context.status().await) {
             let files = render::files(spec, &View::of(&status));
-            responses.send_replace(Responses::of(&files));
+            responses.send_replace(responses_of(&files));
             let next = publishes(spec, &status).then(|| (spec.publish.clone(), files));
             publication.send_if_modified(|last| std::mem::replace(last, next.clone()) != next);
         }
-        let wanted = state.site.status.as_ref().map(|spec| (spec.port, !keys.is_empty()));
-        if wanted != bound {
+        let wanted = state.site.status.as_ref().map(|spec| spec.port);
+        if wanted != bound || servers.try_join_next().is_some() {
             servers.shutdown().await;
-            let listening = wanted.map_or(Ok(()), |(port, _)| listen(port, &keys, &responses, &mut servers));
+            let listening = match wanted {
+                Some(port) => listen(port, &keys, &responses, &mut servers).await,
+                None => Ok(()),
+            };
             bound = wanted.filter(|_| listening.is_ok());
             if let (Err(error), true) = (listening, std::mem::replace(&mut warned, wanted) != wanted) {
                 tracing::warn!(%error, "cannot serve the status page: is the port of [status] in use?");
@@ -68,24 +67,19 @@ async fn serve(
     }
 }
 
-fn listen(
+async fn listen(
     port: u16,
     keys: &TlsKeys,
-    responses: &watch::Sender<Responses>,
+    responses: &watch::Sender<Arc<Responses>>,
     servers: &mut JoinSet<()>,
 ) -> std::io::Result<()> {
-    let responses = responses.subscribe();
-    let answer: holding::Responder = Arc::new(move |request| {
-        let [page, feed, other] = &responses.borrow().0;
-        // The last part only, so that a web server may pass on any prefix.
-        match request.path().rsplit('/').next() {
-            Some("" | "status" | render::PAGE) => page.clone(),
-            Some(render::FEED) => feed.clone(),
-            Some(_) | None => other.clone(),
-        }
-    });
-    servers.spawn(holding::serve_at(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), keys, answer.clone())?);
-    match holding::serve_at(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), keys, answer) {
+    servers.spawn(
+        holding::serve_at(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), keys, responses.subscribe())
+            .await?,
+    );
+    match holding::serve_at(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), keys, responses.subscribe())
+        .await
+    {
         Ok(server) => drop(servers.spawn(server)),
         Err(error) => tracing::debug!(%error, "no status page over IPv6"),
     }
@@ -116,14 +110,14 @@ async fn publish(directory: &Path, mut publications: watch::Receiver<Option<(Vec
     }
 }
 
-impl Responses {
-    fn of(files: &Files) -> Self {
-        let headers = "Cache-Control: max-age=10\r\nContent-Security-Policy: default-src 'none'; style-src 'unsafe-inline'\r\n";
-        let all = [
-            ("200 OK", "text/html", files.page.as_str()),
-            ("200 OK", "application/atom+xml", &files.feed),
-            ("404 Not Found", "text/plain", "Not found\n"),
-        ];
-        Self(all.map(|(status, kind, body)| Arc::new(Response::new(status, headers, kind, body))))
-    }
+fn responses_of(files: &Files) -> Arc<Responses> {
+    let headers = "Cache-Control: max-age=10\r\nContent-Security-Policy: default-src 'none'; style-src 'unsafe-inline'\r\n";
+    let page = Response::new("200 OK", headers, "text/html", &files.page);
+    let feed = Response::new("200 OK", headers, "application/atom+xml", &files.feed);
+    let named = ["", "status", render::PAGE]
+        .map(|name| (name.into(), page.clone()))
+        .into_iter()
+        .chain([(render::FEED.into(), feed)]);
+    let other = Response::new("404 Not Found", headers, "text/plain", "Not found\n");
+    Arc::new(Responses { by: ChosenBy::FileName, named: named.collect(), other })
 }

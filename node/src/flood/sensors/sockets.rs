@@ -43,6 +43,8 @@ pub struct Owner {
     pub command: String,
     /// The executable, if this process may read the link.
     pub program: Option<String>,
+    /// The name of its real user, or the number.
+    pub user: String,
 }
 
 /// The raw and packet sockets of the calling thread's network namespace, at most 64.
@@ -111,9 +113,19 @@ fn owner(pid: u32, process: &Path) -> Owner {
     let program = fs::read_link(process.join("exe")).ok();
     Owner {
         pid,
+        user: user_of(process).unwrap_or_else(|| "?".into()),
         command: command.trim_end().to_owned(),
         program: program.map(|path| path.to_string_lossy().into_owned()),
     }
+}
+
+fn user_of(process: &Path) -> Option<String> {
+    let (status, accounts) =
+        (fs::read(process.join("status")).ok()?, fs::read("/etc/passwd").unwrap_or_default());
+    let (status, accounts) = (String::from_utf8_lossy(&status), String::from_utf8_lossy(&accounts));
+    let id = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().next()?;
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(id));
+    Some(account.and_then(|line| line.split(':').next()).unwrap_or(id).into())
 }
 
 #[cfg(test)]

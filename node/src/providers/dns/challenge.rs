@@ -6,7 +6,8 @@ use stead_proto::dns::Dns;
 
 use super::{Failure, LookupError, NameServers, TextChange, open};
 
-pub const CHALLENGE_LABEL: &str = "_acme-challenge";
+pub use stead_proto::site::tokens::CHALLENGE_LABEL;
+
 /// A conditional change fails when another server's change came first.
 const ATTEMPTS_MAX: usize = 8;
 

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 12;
+const NEWEST: u8 = 13;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -286,6 +286,28 @@ pub const ADDED: &[Added] = &[
     Added { version: 12, to: "IncidentText", name: "ReleaseProblem" },
     Added { version: 12, to: "IncidentText", name: "ReleaseSame" },
     Added { version: 12, to: "IncidentText", name: "ReleaseUnchecked" },
+    Added { version: 13, to: "Memory", name: "proof" },
+    Added { version: 13, to: "Report", name: "progress" },
+    Added { version: 13, to: "State", name: "quarantines" },
+    Added { version: 13, to: "Command", name: "Quarantine" },
+    Added { version: 13, to: "Act", name: "EndQuarantine" },
+    Added { version: 13, to: "MembershipPolicy", name: "isolate_after_ms" },
+    Added { version: 13, to: "IncidentKind", name: "Quarantined" },
+    Added { version: 13, to: "IncidentText", name: "LeftEntry" },
+    Added { version: 13, to: "IncidentText", name: "Quarantined" },
+    Added { version: 13, to: "IncidentText", name: "QuarantineEnded" },
+    Added { version: 13, to: "IncidentText", name: "DatabaseSalvaged" },
+    Added { version: 13, to: "Reason", name: "QuarantineUnjustified" },
+    Added { version: 13, to: "Reason", name: "NotQuarantined" },
+    Added { version: 13, to: "Access", name: "quarantined" },
+    Added { version: 13, to: "FilesSpec", name: "intake" },
+    Added { version: 13, to: "FilesOrder", name: "Undo" },
+    Added { version: 13, to: "Request", name: "Undo" },
+    Added { version: 13, to: "Answer", name: "Undo" },
+    Added { version: 13, to: "Site", name: "tokens" },
+    Added { version: 13, to: "Report", name: "routes" },
+    Added { version: 13, to: "Request", name: "UseToken" },
+    Added { version: 13, to: "Answer", name: "TokenUsed" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -128,6 +128,12 @@ impl<T: Statement> Signed<T> {
         self.by
     }
 
+    /// Whether it is no longer than a valid one. An unverified statement is stored or passed on only then.
+    #[must_use]
+    pub fn is_bounded(&self) -> bool {
+        self.statement.len() <= T::BYTES_MAX && self.signature.len() <= ed25519_dalek::SIGNATURE_LENGTH
+    }
+
     /// The signed bytes, for hashing a chain of statements.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {

@@ -81,7 +81,13 @@ mod tests {
         site.databases.insert(server.clone(), database);
         for (name, path) in [("all", "/volumes/a"), ("part", "/volumes/ab/_data/uploads")] {
             let on = vec![server.clone()];
-            let files = FilesSpec { kind: FilesKind::Directory, on, path: path.into(), every_ms: 5_000 };
+            let files = FilesSpec {
+                intake: crate::features::files::spec::Intake::default(),
+                kind: FilesKind::Directory,
+                on,
+                path: path.into(),
+                every_ms: 5_000,
+            };
             site.files.insert(name.parse().unwrap(), files);
         }
         let container = Store::Database { product: "PostgreSQL".into(), unit: None };

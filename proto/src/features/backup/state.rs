@@ -24,6 +24,7 @@ impl State {
         let mut sources = Vec::from_iter(copies);
         sources.sort_by_key(|source| *source != node);
         sources.extend(record.map(|record| record.primary).filter(|primary| servers.contains(primary)));
+        sources.retain(|source| !self.is_quarantined(*source));
         sources
     }
 

@@ -18,6 +18,8 @@ use alloc::collections::BTreeSet;
 const REWIND_AFTER: Span = Span::from_ms(1_500);
 /// Without progress for this long, the primary no longer has the log that the copy needs.
 const COPY_AFTER: Span = Span::from_ms(60_000);
+/// A copy that lacks that log connects again and again, for a moment each time.
+const FOLLOWS_AFTER: Span = Span::from_ms(2_000);
 /// The same while the server starts, where progress cannot be seen.
 const COPY_AFTER_STARTING: Span = Span::from_ms(900_000);
 /// The pause between new copies, in case they do not help.
@@ -27,6 +29,7 @@ const COPIES: [Span; 2] = [Span::from_ms(60_000), Span::from_ms(21_600_000)];
 pub(super) struct Following {
     /// Since when the copy has stayed at one position, although a primary serves.
     stuck: Option<(Option<Position>, Instant)>,
+    connected_since: Option<Instant>,
     rewound_in: Option<u64>,
     copies: Backoff,
 }
@@ -41,10 +44,19 @@ impl Following {
         let facts = turn.facts;
         let serves = |peer: &&DatabaseSeen| peer.stage == Stage::Primary && peer.revision >= record.epoch;
         let primary = facts.peers.get(&record.primary).filter(serves);
+        if facts.local.is_port_taken {
+            if facts.local.server != Server::Stopped {
+                turn.act(Action::Kill);
+            }
+            return;
+        }
         let timeline = primary.and_then(|primary| primary.position).map(|position| position.timeline);
+        // The primary would refuse a rewind or a new copy.
+        let primary = primary.filter(|_| !facts.quarantined.contains(&facts.me));
         let position = facts.local.server.position();
-        let stuck =
-            self.stuck.take().filter(|(before, _)| *before == position).unwrap_or((position, facts.now));
+        let was_stuck = self.stuck.take().filter(|(before, _)| *before == position);
+        let (stuck, connected_since) =
+            (was_stuck.unwrap_or((position, facts.now)), self.connected_since.take());
         let marker = match usable_data(turn, record, timeline) {
             Ok(Some(marker)) => marker,
             Err(problem) if !record.replace.contains(&facts.me) => return turn.complain(problem),
@@ -64,6 +76,8 @@ impl Following {
             Server::Unavailable => COPY_AFTER_STARTING,
             Server::Standby(standby) => {
                 if follow(turn, record, standby, marker, timeline) {
+                    let since = *self.connected_since.insert(connected_since.unwrap_or(facts.now));
+                    self.stuck = was_stuck.filter(|_| facts.now.since(since) < FOLLOWS_AFTER);
                     return;
                 }
                 COPY_AFTER
@@ -75,7 +89,7 @@ impl Following {
         let is_told =
             if let Server::Standby(standby) = &facts.local.server { standby.has_diverged } else { None };
         let has_diverged = is_on_earlier_timeline && is_told.unwrap_or(stuck_for >= REWIND_AFTER);
-        if has_diverged && self.rewound_in != Some(record.epoch) {
+        if has_diverged && primary.is_some() && self.rewound_in != Some(record.epoch) {
             if turn.act(Action::Rewind) {
                 Mark::CopyRewound.hit();
                 (self.rewound_in, turn.change, turn.step.seen.stage) =
@@ -134,7 +148,9 @@ fn follow(
     (turn.step.seen.stage, turn.step.seen.followed) = (Stage::Waiting, marker.epoch);
     let is_synced = record.synced.contains(&turn.facts.me) || !turn.rules.has(Rule::D3Synced);
     let is_whole = !standby.may_have_forgotten && !standby.is_paused;
-    if is_synced && is_whole && !turn.is_below_floor(record) {
+    // The relay would open such a primary to everybody on every server.
+    let is_safe = !turn.facts.local.needs_no_password;
+    if is_synced && is_whole && is_safe && !turn.is_below_floor(record) {
         turn.change = Some(Change::Promote);
     }
     if !standby.is_configured {

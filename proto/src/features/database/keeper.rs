@@ -9,6 +9,7 @@ use super::relay::Access;
 use super::seen::{Problem, Stage};
 use super::spec::Engine;
 use super::turn::{Facts, Step, Turn};
+use crate::id::NodeId;
 use crate::rules::{Rule, Rules};
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
@@ -102,7 +103,7 @@ impl Keeper {
             rules: self.rules,
             paused: paused.map(|(action, _)| *action).collect(),
             may_start: !is_left_alone && !self.is_shutting_down && (self.has_stopped_it || is_in_service),
-            must_leave: self.is_shutting_down || !is_in_service,
+            must_leave: self.is_shutting_down || !is_in_service || facts.quarantined.contains(&facts.me),
             wants_action: false,
         };
         self.hung_since = (facts.local.server == Server::Hung).then(|| self.hung_since.unwrap_or(facts.now));
@@ -215,10 +216,12 @@ impl Keeper {
         }
         // A copy got more from this primary than it has now. One of an earlier epoch may be ahead by commits that
         // were never acknowledged.
-        if facts.peers.values().any(|peer| peer.followed == record.epoch && peer.position > Some(position)) {
+        let is_believed = |node: &NodeId| facts.servers.contains(node) && !facts.quarantined.contains(node);
+        let copies = || facts.peers.iter().filter(|(node, _)| is_believed(node)).map(|(_, peer)| peer);
+        if copies().any(|peer| peer.followed == record.epoch && peer.position > Some(position)) {
             return turn.complain(Problem::DataLost);
         }
-        let has_offer = facts.peers.values().any(|peer| peer.offers_takeover(record));
+        let has_offer = copies().any(|peer| peer.offers_takeover(record));
         let waited = self.read_only_since.map_or(Span::ZERO, |since| facts.now.since(since));
         let copies_had_time = waited >= facts.patience.times(if has_offer { 8 } else { 2 });
         if (record.synced.is_empty() || copies_had_time) && self.promotions.is_over(facts.now) {
@@ -227,7 +230,7 @@ impl Keeper {
     }
 
     fn conclude(&mut self, turn: Turn<'_>) -> Step {
-        let Facts { me, record, local, .. } = *turn.facts;
+        let Facts { me, record, local, quarantined, .. } = *turn.facts;
         if !matches!(turn.step.seen.stage, Stage::Primary | Stage::Switching) {
             self.leading.end();
         }
@@ -253,6 +256,7 @@ impl Keeper {
                 self.confirmed = Confirmed { system_id, epoch, position: step.seen.confirmed };
             }
         }
+        step.access.quarantined.clone_from(quarantined);
         self.access.clone_from(&step.access);
         step.seen.problem = step.seen.problem.or(failure.cloned().map(Problem::Failed)).or(setting);
         step.seen.request = change.map(|change| Request { revision, nonce: self.nonce, change });

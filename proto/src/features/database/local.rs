@@ -14,6 +14,10 @@ pub struct Local {
     pub platform: String,
     /// A setting that breaks a guarantee, and what to write instead.
     pub unsafe_setting: Option<String>,
+    /// Whether that setting lets local sessions in without a password.
+    pub needs_no_password: bool,
+    /// Whether another program listens where the relay should. It could pose as the primary.
+    pub is_port_taken: bool,
     /// Why it could not be queried.
     pub error: Option<String>,
     /// A user of the application that has lately had a session past the relay.

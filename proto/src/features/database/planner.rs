@@ -16,9 +16,13 @@ use alloc::{collections::BTreeSet, vec::Vec};
 /// The takeovers by copies that are due.
 pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let takeover = |(name, primary): (&Name, NodeId)| {
+        let is_rival =
+            |node: &NodeId| state.is_isolated(primary) && state.database_servers(name).contains(node);
         // The last report of a silent primary tells how far its copies must be.
-        let witnesses =
-            |node: &NodeId| *node == primary || inventory.is_up(*node) && state.config.voters.contains(node);
+        let witnesses = |node: &NodeId| {
+            *node == primary
+                || inventory.is_up(*node) && (state.config.voters.contains(node) || is_rival(node))
+        };
         let (candidates, holder) = (state.database_candidates(name), state.database_holder(name));
         let mut copies: Vec<&Report> =
             inventory.live_reports().filter(|report| report.from != primary).collect();

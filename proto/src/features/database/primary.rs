@@ -279,7 +279,9 @@ impl Term {
         self.first_holder.take_if(|first| Some(*first) != facts.holder);
         let may_follow = self.first_holder.is_none() || facts.now.since(self.since) >= FAILBACK_AFTER;
         let must_leave = turn.must_leave;
-        let is_wanted = |node: &NodeId| must_leave || (may_follow && Some(*node) == facts.holder);
+        let is_wanted = |node: &NodeId| {
+            !facts.quarantined.contains(node) && (must_leave || (may_follow && Some(*node) == facts.holder))
+        };
         let is_ready = |node: &NodeId| {
             facts
                 .peers

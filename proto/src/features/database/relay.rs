@@ -59,6 +59,9 @@ pub struct Access {
     /// Before a switchover: the applications' open sessions stay, and new ones wait.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_sessions: bool,
+    /// These servers may only receive the log.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub quarantined: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +79,10 @@ pub enum Client {
     /// Also every session with TLS, which hides the role. The database checks its password.
     Application,
     Cancel,
+    /// A copy that receives the log or the data directory.
     Copy(NodeId),
+    /// A copy that runs SQL, as for a rewind.
+    CopyWithSql(NodeId),
 }
 
 impl Client {
@@ -87,13 +93,17 @@ impl Client {
         if *code == CANCEL_CODE {
             return Self::Cancel;
         }
-        let (mut words, mut node) = (rest.split(|byte| *byte == 0), None);
-        while let Some((key, value)) = words.next().zip(words.next()) {
-            if key == b"user" {
-                node = str::from_utf8(value).ok().and_then(node_of_role);
+        let (mut words, mut node, mut is_physical) = (rest.split(|byte| *byte == 0), None, None);
+        // PostgreSQL stops at the first empty key, and takes the last value of each.
+        while let Some((key, value)) = words.next().filter(|key| !key.is_empty()).zip(words.next()) {
+            match key {
+                b"user" => node = str::from_utf8(value).ok().and_then(node_of_role),
+                // One value "database" allows SQL, whatever follows.
+                b"replication" => is_physical = Some(is_physical != Some(false) && value == b"true"),
+                _ => {}
             }
         }
-        node.map_or(Self::Application, Self::Copy)
+        node.map_or(Self::Application, if is_physical == Some(true) { Self::Copy } else { Self::CopyWithSql })
     }
 }
 
@@ -102,16 +112,22 @@ impl Access {
     #[must_use]
     pub fn admits(&self, client: Client, from: NodeId) -> bool {
         match client {
+            Client::Application | Client::Cancel | Client::CopyWithSql(_)
+                if self.quarantined.contains(&from) =>
+            {
+                false
+            }
             Client::Application => self.applications,
             Client::Cancel => self.applications && self.cancels,
-            Client::Copy(node) => node == from && self.copies.contains(&node),
+            Client::Copy(node) | Client::CopyWithSql(node) => node == from && self.copies.contains(&node),
         }
     }
 
     /// Whether it may keep one that is open.
     #[must_use]
     pub fn keeps(&self, client: Client, from: NodeId) -> bool {
-        self.admits(client, from) || (self.keeps_sessions && client == Client::Application)
+        self.admits(client, from)
+            || (self.keeps_sessions && client == Client::Application && !self.quarantined.contains(&from))
     }
 }
 
@@ -134,7 +150,12 @@ mod tests {
     fn the_first_packet_tells_who_connects() {
         for (packet, client) in [
             (&b"\0\x03\0\0user\0shop\0database\0stead_2\0\0"[..], Client::Application),
-            (b"\0\x03\0\0database\0user\0user\0stead_2\0\0", Client::Copy(NodeId(2))),
+            (b"\0\x03\0\0database\0user\0user\0stead_2\0\0", Client::CopyWithSql(NodeId(2))),
+            (b"\0\x03\0\0user\0stead_2\0replication\0true\0\0", Client::Copy(NodeId(2))),
+            (
+                b"\0\x03\0\0user\0stead_2\0replication\0database\0replication\0true\0\0",
+                Client::CopyWithSql(NodeId(2)),
+            ),
             (b"\0\x03\0\0user\0stead_2\0user\0shop\0\0", Client::Application),
             (b"\0\x03\0\0user\0stead_+2\0\0", Client::Application),
             (b"\x04\xd2\x16\x2f", Client::Application),

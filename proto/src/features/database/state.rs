@@ -2,9 +2,11 @@
 //!
 //! **Invariant.** A change is a request in the signed report of the server that it concerns. A copy replaces a
 //! primary that has not asked for it only if a majority of the voters sign that the primary is silent, or if the
-//! primary signs during an absence that its disk is full.
+//! primary signs during an absence that its disk is full, or is in quarantine. A copy in quarantine replaces none.
+//! Only during an absence does a copy that may lack commits replace a primary, and only an isolated one.
 
 use super::spec::{DatabaseSpec, Engine};
+use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::features::database::{Change, Record, Takeover};
@@ -19,6 +21,13 @@ use crate::rules::Rules;
 use crate::sign::Signed;
 use crate::state::State;
 use alloc::{collections::BTreeSet, vec::Vec};
+
+/// The first mesh version in which the best copy replaces an isolated primary.
+const SALVAGE_SINCE: MeshVersion = MeshVersion(13);
+/// How long after an isolation a synchronous copy has to offer itself, and how long if one of them does not report.
+const SALVAGE_AFTER_MS: [u64; 2] = [30_000, 600_000];
+/// How long a primary in quarantine has for a switchover, which ends no transaction.
+const SWITCHOVER_MS_MAX: u64 = 15_000;
 
 impl State {
     /// The primaries that a copy could replace.
@@ -70,6 +79,31 @@ impl State {
         by: NodeId,
         reports: &[&Report],
     ) -> Option<Record> {
+        self.requested_record(index, name, by, reports)
+            .or_else(|| self.salvaged_record(index, name, by, reports))
+    }
+
+    /// A hostile primary can drop its copies, or raise the floor, before it is isolated. Nobody would promote a copy by hand for weeks.
+    fn salvaged_record(&self, index: u64, name: &Name, by: NodeId, reports: &[&Report]) -> Option<Record> {
+        let record =
+            self.databases.get(name).filter(|_| self.version >= SALVAGE_SINCE && self.absence.is_some())?;
+        let isolated_for_ms =
+            self.time_of_majority(reports)?.checked_sub(self.isolations.get(&record.primary)?.unix_ms)?;
+        let mut servers = self.database_servers(name);
+        let position = |node: &NodeId| {
+            let seen = reports.iter().find(|report| report.from == *node)?.database(name)?;
+            seen.position.filter(|_| seen.revision == record.revision && !self.is_quarantined(*node))
+        };
+        let [usual_ms, longest_ms] = SALVAGE_AFTER_MS;
+        let has_all = record.synced.intersection(&servers).all(|node| position(node).is_some());
+        let is_best = position(&by).is_some() && servers.iter().all(|node| position(node) <= position(&by));
+        let is_due = is_best && isolated_for_ms >= if has_all { usual_ms } else { longest_ms };
+        // The other copies set their data aside, as after an operator's command.
+        (is_due && servers.remove(&by))
+            .then(|| Record { replace: servers, ..Record::begin(index, by, record.system_id) })
+    }
+
+    fn requested_record(&self, index: u64, name: &Name, by: NodeId, reports: &[&Report]) -> Option<Record> {
         let seen_by = |node| reports.iter().find(|report| report.from == node)?.database(name);
         let seen = seen_by(by)?;
         let (request, servers) = (seen.request.as_ref()?, self.database_servers(name));
@@ -78,6 +112,13 @@ impl State {
             let Change::Adopt { system_id } = request.change else { return None };
             return (self.database_origin(name) == Some(by)).then(|| Record::begin(index, by, system_id));
         };
+        if by != record.primary && self.is_quarantined(by) {
+            return None;
+        }
+        let is_past =
+            |unix_ms: u64| self.time_of_majority(reports) >= Some(unix_ms.saturating_add(SWITCHOVER_MS_MAX));
+        let quarantine =
+            self.quarantines.get(&record.primary).filter(|_| self.is_quarantined(record.primary));
         let primary = seen_by(record.primary).filter(|seen| seen.revision == record.revision);
         let hands_over = primary
             .and_then(|seen| seen.request.as_ref())
@@ -88,12 +129,17 @@ impl State {
             .filter(|report| voters.contains(&report.from) && self.misses(report, spec, record));
         let takeover = Takeover {
             is_due: hands_over
+                || quarantine.is_some_and(|quarantine| is_past(quarantine.unix_ms))
                 || self.is_full_for(record.primary, spec.patience_ms, reports)
                     && !self.is_full_for(by, 0, reports)
                 || !servers.contains(&record.primary)
                 || 2 * missing.count() > voters.len(),
             position: seen.position.unwrap_or_default(),
-            confirmed: primary.map(|seen| seen.confirmed).unwrap_or_default(),
+            // A primary in quarantine could keep its place by claiming more.
+            confirmed: primary
+                .filter(|_| quarantine.is_none())
+                .map(|seen| seen.confirmed)
+                .unwrap_or_default(),
         };
         let next = record.after(index, by, request, takeover, Rules::SOUND)?;
         let mut added = next.synced.difference(&record.synced);
@@ -111,10 +157,14 @@ impl State {
         let reports = evidence::verified(self, reports);
         let next = self.database_after(index, name, by, &reports.values().collect::<Vec<_>>());
         let next = next.ok_or_else(|| Reason::DatabaseChangeUnjustified { database: name.clone() })?;
-        let (is_promotion, node) = (next.epoch == index, self.name_of(by));
+        let (is_promotion, is_forced, node) =
+            (next.epoch == index, next.epoch_min == index, self.name_of(by));
         let line = match self.databases.insert(name.clone(), next).map(|before| before.primary) {
             None => IncidentText::DatabaseAdopted { node },
             Some(_) if !is_promotion => return Ok(Outcome::Done),
+            Some(before) if is_forced => {
+                IncidentText::DatabaseSalvaged { from: self.name_of(before), to: node }
+            }
             Some(before) if before == by => {
                 Mark::DatabaseResumed.hit();
                 IncidentText::DatabaseResumed { node }

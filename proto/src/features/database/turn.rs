@@ -24,6 +24,8 @@ pub struct Facts<'a> {
     pub servers: &'a BTreeSet<NodeId>,
     /// Those of them that are named in `on`, and are not drained.
     pub in_service: &'a BTreeSet<NodeId>,
+    /// The servers whose quarantine is in force.
+    pub quarantined: &'a BTreeSet<NodeId>,
     /// The first server in `on`.
     pub first: Option<NodeId>,
     pub voters: usize,

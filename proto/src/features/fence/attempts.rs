@@ -60,6 +60,7 @@ impl Attempts {
                 steps: policy.steps.clone(),
                 name: member.name.clone(),
                 addresses: addresses_of_only(state, member),
+                has_tokens: state.has_tokens(*node),
             })));
         }
     }

@@ -52,4 +52,6 @@ pub struct FenceOrder {
     pub name: Name,
     /// Addresses that identify only this server at its provider.
     pub addresses: BTreeSet<IpAddr>,
+    /// Whether the site has put tokens on it, so that a revocation must find them.
+    pub has_tokens: bool,
 }

@@ -3,6 +3,7 @@
 //! **Invariant.** A server *holds* such a change: it neither passes it on nor undoes it. The site moves to a server that
 //! holds nothing, and goes on from there until an operator decides.
 
+use super::undo::Undo;
 use crate::codec::versions::MeshVersion;
 use crate::id::NodeId;
 use alloc::{collections::BTreeMap, string::String};
@@ -27,6 +28,8 @@ pub enum FilesOrder {
     Reject,
     /// Bring back the state at this Unix time in milliseconds.
     Restore(u64),
+    /// Every other server takes back what this one has changed in a directory.
+    Undo(Undo),
 }
 
 /// An operator's last order about a directory or SQLite database.

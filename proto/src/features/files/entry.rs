@@ -87,6 +87,12 @@ impl Entry {
         (1..=AUTHORS_MAX).contains(&self.version.len()) && self.latest() <= now_unix_ms.saturating_add(DAY_MS)
     }
 
+    /// The server that has made the last change, if this entry is to be believed.
+    #[must_use]
+    pub fn author(&self) -> Option<NodeId> {
+        self.version.iter().max_by_key(|(_, at)| *at).map(|(node, _)| *node)
+    }
+
     /// Whether it is a deletion that may be forgotten.
     #[must_use]
     pub fn is_expired(&self, now_unix_ms: u64) -> bool {

@@ -16,6 +16,7 @@ pub(crate) mod planner;
 pub mod spec;
 pub mod sqlite;
 mod state;
+pub mod undo;
 
 pub use entry::{Content, Entry, Merge};
 pub use path::{FilePath, RESERVED};

@@ -1,6 +1,6 @@
 //! The site's directories of files, such as uploads, and its SQLite databases.
 
-use crate::codec::versions::MeshVersion;
+use crate::codec::versions::{MeshVersion, is_default};
 use crate::features::forwarding::Serve;
 use crate::id::Name;
 use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX, SECTIONS_MAX_AT_FIRST};
@@ -20,6 +20,30 @@ pub struct FilesSpec {
     /// A change reaches the other servers within this time, if they keep up.
     pub every_ms: u32,
     pub kind: FilesKind,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub intake: Intake,
+}
+
+/// What a directory takes from another server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intake {
+    /// Whether files keep their execute bits, and the write bit for all.
+    pub executable: bool,
+    /// How many megabytes each server may add in a day. `None` is a quarter of the disk.
+    pub quota_mb: Option<u32>,
+}
+
+impl Intake {
+    /// The permission bits with which a file arrives.
+    #[must_use]
+    pub const fn mode(self, sent: u16) -> u16 {
+        if self.executable { sent } else { sent & !0o113 }
+    }
+
+    #[must_use]
+    pub fn quota_bytes(self, disk_bytes: u64) -> u64 {
+        self.quota_mb.map_or(disk_bytes / 4, |mb| u64::from(mb) * 1_000_000)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// Servers that have ever written to one database.
 const AUTHORS_MAX: usize = 64;
+/// More log entries or snapshots than a mesh makes in a century.
+const LEAP_MAX: u64 = 1 << 36;
 /// The log names a new holder within this time, even if the old one was the leader.
 const HOLDER_KNOWN_MS: u64 = 5_000;
 
@@ -160,6 +162,14 @@ impl Version {
     #[must_use]
     pub fn unix_ms(&self) -> u64 {
         self.changes.get(&self.author).copied().unwrap_or_default()
+    }
+
+    /// Whether a peer's version may be taken. After one with the greatest numbers, no honest writer could win again.
+    #[must_use]
+    pub fn is_plausible(&self, own: Option<&Self>) -> bool {
+        let [generation, sequence] = own.map_or([0; 2], |own| [own.generation, own.sequence]);
+        self.generation.saturating_sub(generation).max(self.sequence.saturating_sub(sequence)) <= LEAP_MAX
+            && self.changes.len() <= AUTHORS_MAX
     }
 
     /// Whether a server that takes this snapshot would lose anything.

@@ -15,6 +15,14 @@ impl State {
         self.site.files.get(name).map(|spec| self.trusted_among(&spec.on)).unwrap_or_default()
     }
 
+    /// The servers from which `me` takes changes.
+    #[must_use]
+    pub fn files_sources(&self, name: &Name, me: NodeId) -> BTreeSet<NodeId> {
+        let mut servers = self.files_servers(name);
+        servers.retain(|node| *node != me && !self.is_quarantined(*node));
+        servers
+    }
+
     /// The recorded holder of the endpoint that writes to a SQLite database, and the log index of that record.
     #[must_use]
     pub fn files_holder(&self, name: &Name) -> Option<(NodeId, u64)> {

@@ -7,6 +7,7 @@
 pub mod heartbeat;
 pub(crate) mod outbox;
 mod planned;
+pub(crate) mod second_sender;
 pub mod spec;
 mod state;
 

@@ -10,6 +10,7 @@
 //!
 //! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
+use super::second_sender::{Facts, Second, SecondSender};
 use super::spec::Channel;
 use crate::command::Command;
 use crate::features::notify::{
@@ -58,6 +59,9 @@ struct Recipient {
     delivered: BTreeSet<(u64, Phase)>,
     failing: Option<Failing>,
     alone: Alone,
+    second: SecondSender,
+    /// The problem of the second sender's notification in flight.
+    second_in_flight: Option<IncidentKind>,
 }
 
 /// The state of the notification that this node has no majority.
@@ -104,6 +108,22 @@ impl Outbox {
             }
             recipient.in_flight = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
             let notification = notification(state, name, channel, &due);
+            out.push(Effect::Task(Task::Notify(Box::new(notification))));
+        }
+    }
+
+    /// Sends what the [second sender](super::second_sender) finds due. Called on every voter.
+    pub(crate) fn send_as_second(&mut self, facts: &Facts<'_>, out: &mut Vec<Effect>) {
+        let state = facts.state;
+        self.0.retain(|name, _| state.site.notify.contains_key(name));
+        for (to, channel) in &state.site.notify {
+            let recipient = self.0.entry(to.clone()).or_default();
+            let due = recipient.second.step(facts, to).filter(|_| !recipient.is_busy(facts.now.at));
+            let Some(Second { kind, title, text }) = due else { continue };
+            let key = format!("{}-{}-{}", short_cluster(state), kind.traits().word, facts.now.unix_ms);
+            recipient.second_in_flight = Some(kind);
+            let notification =
+                Notification { to: to.clone(), channel: channel.clone(), key, title, text, urgent: true };
             out.push(Effect::Task(Task::Notify(Box::new(notification))));
         }
     }
@@ -163,6 +183,9 @@ impl Outbox {
         if recipient.alone == Alone::Sending {
             recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
         }
+        if let Some(kind) = recipient.second_in_flight.take().filter(|_| failed.is_none()) {
+            recipient.second.mark_sent(&kind);
+        }
         if let Some(Undelivered { why, wait: wanted }) = failed {
             let (since, wait) = before.map_or((now, NOTIFY_RETRY_MIN), |before| {
                 let twice = before.wait.as_ns().saturating_mul(2).min(NOTIFY_RETRY_MAX.as_ns());
@@ -209,6 +232,7 @@ impl Recipient {
     fn is_busy(&self, now: Instant) -> bool {
         !self.in_flight.is_empty()
             || self.alone == Alone::Sending
+            || self.second_in_flight.is_some()
             || self.failing.as_ref().is_some_and(|failing| now < failing.next)
     }
 

@@ -23,6 +23,7 @@ use crate::limits::{PATIENCE, REPORT_FRAME_BYTES_MAX};
 use crate::mesh::{Effect, Mesh};
 use crate::report::{Head, Report, VerifiedReport};
 use crate::sign::Signed;
+use crate::state::State;
 use crate::time::Instant;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -44,9 +45,10 @@ impl Findings {
         report: &Report,
         at: Option<IpAddr>,
         signed: &Signed<Report>,
+        state: &State,
     ) -> bool {
         self.missing_reports.reports(now, report.from);
-        self.self_reports.note(now, report, at, signed)
+        self.self_reports.note(now, report, at, signed, state)
     }
 
     /// The reports signed by `node` that would support its isolation.

@@ -7,7 +7,7 @@
 use crate::detect::Level;
 use crate::flood::monitor::TrafficSeen;
 use crate::id::NodeId;
-use crate::isolation::EvidenceKind;
+use crate::isolation::{DEMOTED, EvidenceKind};
 use crate::report::{self, Report};
 use crate::sign::Signed;
 use crate::state::State;
@@ -20,9 +20,12 @@ const COUNTS_AFTER: Span = Span::from_ms(1_000);
 /// How long a self-report counts after the node's last report.
 const LASTS: Span = Span::from_ms(10_000);
 
-/// The current self-report of each peer.
 #[derive(Debug, Default)]
-pub(crate) struct SelfReports(BTreeMap<NodeId, SelfReport>);
+pub(crate) struct SelfReports {
+    current: BTreeMap<NodeId, SelfReport>,
+    /// When each peer's first self-report counted, and when its last one did.
+    counted: BTreeMap<NodeId, (Instant, Instant)>,
+}
 
 #[derive(Debug)]
 struct SelfReport {
@@ -42,30 +45,49 @@ impl SelfReports {
         report: &Report,
         at: Option<IpAddr>,
         signed: &Signed<Report>,
+        state: &State,
     ) -> bool {
+        // A flood that returns counts from the first one, for as long as that has any consequence.
+        let is_forgotten = |(_, last): &(Instant, Instant)| {
+            now.since(*last) >= DEMOTED && !state.quarantines.contains_key(&report.from)
+        };
+        if self.counted.get(&report.from).is_some_and(is_forgotten) {
+            self.counted.remove(&report.from);
+        }
         if !reports_flood(&report.traffic) {
-            self.0.remove(&report.from);
+            self.current.remove(&report.from);
             return false;
         }
         let begun = SelfReport { first: now, last: now, signed_report: None, at };
-        let self_report = self.0.entry(report.from).or_insert(begun);
+        let self_report = self.current.entry(report.from).or_insert(begun);
         (self_report.last, self_report.at) = (now, at);
         let counts = now.since(self_report.first) >= COUNTS_AFTER && self_report.signed_report.is_none();
         if counts {
             self_report.signed_report = Some(signed.clone());
         }
+        if self_report.signed_report.is_some() {
+            self.counted.entry(report.from).or_insert((now, now)).1 = now;
+        }
         counts
+    }
+
+    /// When the first flood of `node` began to count that is not forgotten yet.
+    pub(crate) fn first_flood(&self, node: NodeId) -> Option<Instant> {
+        self.counted.get(&node).map(|(first, _)| *first)
     }
 
     /// How many peers report a flood, however briefly. One that has gone silent counts for [`LASTS`].
     pub(crate) fn count(&self, now: Instant) -> usize {
-        self.0.values().filter(|self_report| now.since(self_report.last) < LASTS).count()
+        self.current.values().filter(|self_report| now.since(self_report.last) < LASTS).count()
     }
 
     /// The evidence from a self-report: the report, and whether it came from a roster address.
     pub(crate) fn evidence(&self, now: Instant, state: &State, node: NodeId) -> Vec<EvidenceKind> {
-        let fresh = |self_report: &&SelfReport| now.since(self_report.last) < LASTS;
-        let Some(self_report) = self.0.get(&node).filter(fresh) else { return Vec::new() };
+        // Malware must not escape its isolation by ending the agent.
+        let fresh = |self_report: &&SelfReport| {
+            now.since(self_report.last) < LASTS || state.quarantines.contains_key(&node)
+        };
+        let Some(self_report) = self.current.get(&node).filter(fresh) else { return Vec::new() };
         let Some(signed) = &self_report.signed_report else { return Vec::new() };
         let mut evidence = Vec::from([EvidenceKind::Confession { report: report::link(signed) }]);
         if self_report.at.zip(state.members.get(&node)).is_some_and(|(at, member)| member.has_address(at)) {
@@ -76,11 +98,12 @@ impl SelfReports {
 
     /// The report that this node uses as evidence against `node`.
     pub(crate) fn signed_report(&self, node: NodeId) -> Option<&Signed<Report>> {
-        self.0.get(&node)?.signed_report.as_ref()
+        self.current.get(&node)?.signed_report.as_ref()
     }
 
     pub(crate) fn retain(&mut self, belongs: impl Fn(NodeId) -> bool) {
-        self.0.retain(|node, _| belongs(*node));
+        self.current.retain(|node, _| belongs(*node));
+        self.counted.retain(|node, _| belongs(*node));
     }
 }
 

@@ -73,6 +73,7 @@ impl Mesh {
         (self.leader_loop.last, self.leader_loop.due) = (now.at, now.at.after(LEADER_LOOP_EVERY));
         self.update_liveness(now.at);
         self.transfer_leadership_if_due(now.at, out);
+        self.check_due_entries(now, out);
         self.check_leader_progress(now, out);
         self.reload_if_diverged(now.at, out);
         self.notify_if_alone(now.at, out);
@@ -92,11 +93,14 @@ impl Mesh {
             return;
         }
         let mut judged = self.unrecorded(now.unix_ms);
+        judged.extend(self.unrecorded_quarantine(now));
         judged.extend(self.demotion_notes(now));
         judged.extend(self.stalled_leader_notes(now));
         judged.extend(self.features.outbox.unrecorded_deliveries(&self.state, self.reporter.key()));
         judged.extend(self.raise());
         let mut commands = planner::plan(&self.state, &self.inventory(now.at), now.unix_ms);
+        let insisted = self.due_entries.take_received(&self.state, judged.iter().chain(&commands));
+        commands.extend(insisted);
         self.leader_loop.skip_repeated_changes(now.at, self.state.applied, &mut commands);
         self.limit_refreshes(now.at, &mut commands);
         for command in judged.into_iter().chain(commands) {

@@ -45,6 +45,8 @@ enum Wait {
     Order(PublicKey, u64),
     /// A plan that is not replaced again at once.
     Plan,
+    /// An entry that this node's own planner has found to be due.
+    Entry(&'static str),
 }
 
 /// The rejection of one leader.
@@ -207,7 +209,9 @@ impl Mesh {
         self.stalled_leaders.reject_demoted(now.at, led_by, self.sanctions.demoted());
         self.stalled_leaders.update_pending(now.at, leader, &self.state, &isolations);
         let endless = self.replanning.is_endless(now.at).then_some(Wait::Plan);
-        if let (Some(leader), Some(why)) = (leader, self.stalled_leaders.overdue(now.at).or(endless))
+        let withheld = || self.due_entries.overdue(now.at, &self.state).map(Wait::Entry);
+        if let (Some(leader), Some(why)) =
+            (leader, self.stalled_leaders.overdue(now.at).or(endless).or_else(withheld))
             && !self.stalled_leaders.rejects_as_stalled(now.at, leader)
             && self.trusts_own_observations(now.at)
             && !self.lags()
@@ -215,6 +219,7 @@ impl Mesh {
         {
             let most = self.state.config.voters.len().saturating_sub(1) / 2;
             self.stalled_leaders.reject(now.at, leader, why, most);
+            self.due_entries.await_from(None);
             self.election.forget_rejected_leader(now.at);
         }
         self.publish_rejected_leaders(now.at, out);
@@ -288,6 +293,7 @@ impl Mesh {
                 None => IncidentText::LeftStrangersOrder { leader, seconds },
             },
             Wait::Plan => IncidentText::LeftPlan { leader, seconds },
+            Wait::Entry(what) => IncidentText::LeftEntry { leader, what: what.into() },
         }
     }
 }

@@ -14,6 +14,7 @@
 //! promise that it holds expires normally (rule P7). A self-report counts only if its connection was opened
 //! from a roster address (rule P11).
 
+mod quarantine;
 mod verdicts;
 
 use super::evidence::findings::Findings;
@@ -39,6 +40,8 @@ const JUDGE_EVERY: Span = Span::from_ms(250);
 const RESEND_EVERY: Span = Span::from_ms(500);
 /// The minimum interval between challenges that this node answers.
 const CHALLENGED_EVERY: Span = Span::from_ms(500);
+/// How long an isolation waits for a change of voters. A hostile voter could hold that up for ever.
+const CHANGE_OF_VOTERS_WITHIN: Span = Span::from_ms(3_000);
 
 /// This node's accusations and the sanctions that it enforces.
 #[derive(Debug)]
@@ -60,6 +63,8 @@ pub(super) struct Sanctions {
     resent: Instant,
     /// When this node last answered a challenge.
     challenged: Instant,
+    /// The last configuration that Raft was seen to lack, and since when.
+    awaited_config: Option<(u64, Instant)>,
 }
 
 /// An isolation as it is stored across restarts: the certificate and this node's evidence.
@@ -86,7 +91,16 @@ impl Sanctions {
         quorum.recorded(state.isolations.keys().copied().collect());
         let voters = &state.config.voters;
         let (now, heard) = (Instant::ZERO, &|_| None);
-        let facts = Facts { now, unix_ms: 0, well: false, leader: None, voters, heard, key };
+        let facts = Facts {
+            now,
+            unix_ms: 0,
+            well: false,
+            leader: None,
+            voters,
+            heard,
+            excused: &BTreeSet::new(),
+            key,
+        };
         let mut kept = BTreeMap::new();
         for StoredIsolation { certificate, evidence } in stored_isolations {
             // A certificate that is no longer valid is dropped. The others are enforced at the first event.
@@ -98,9 +112,10 @@ impl Sanctions {
             quorum,
             isolated: BTreeSet::new(),
             trusted: state.trusted().collect(),
+            awaited_config: None,
             kept,
             received: BTreeMap::new(),
-            demoted: BTreeSet::new(),
+            demoted: state.quarantines.keys().copied().collect(),
             yielded: BTreeSet::new(),
             due: Instant::NEVER,
             resent: Instant::ZERO,
@@ -116,7 +131,7 @@ impl Sanctions {
         &self.isolated
     }
 
-    /// The nodes that may currently neither lead nor hold an endpoint.
+    /// The nodes that may currently neither lead nor hold an endpoint, including those with a quarantine.
     pub(super) const fn demoted(&self) -> &BTreeSet<NodeId> {
         &self.demoted
     }
@@ -292,21 +307,34 @@ impl Mesh {
         now: Now,
         act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>),
     ) -> VecDeque<Output> {
-        let well = self.trusts_own_observations(now.at);
+        let (well, is_waiting) = (self.trusts_own_observations(now.at), self.awaits_change_of_voters(now.at));
+        let nobody = BTreeSet::new();
         let rows = self.peer_table.rows();
         let heard = |node| rows.get(&node).map(|row| row.report.place());
         let facts = Facts {
             heard: &heard,
+            excused: &self.excused(now.at),
             now: now.at,
             unix_ms: now.unix_ms,
             well,
             leader: self.raft.leader,
-            voters: &self.state.config.voters,
+            voters: if is_waiting { &nobody } else { &self.state.config.voters },
             key: self.reporter.key(),
         };
         let mut outputs = Vec::new();
         act(&mut self.sanctions.quorum, &facts, &mut outputs);
         outputs.into()
+    }
+
+    /// A third voter can join two only with the votes of both, so neither is isolated before it has.
+    fn awaits_change_of_voters(&mut self, now: Instant) -> bool {
+        let (config, raft) = (&self.state.config, &self.raft);
+        if !raft.joint && (raft.voters.is_empty() || raft.voters.is_superset(&config.voters)) {
+            return false;
+        }
+        let known = self.sanctions.awaited_config.filter(|(index, _)| *index == config.index);
+        let (_, since) = *self.sanctions.awaited_config.insert(known.unwrap_or((config.index, now)));
+        now.since(since) < CHANGE_OF_VOTERS_WITHIN
     }
 
     /// Sends an accusation to all peers. That includes the accused, so that it can assemble the certificate

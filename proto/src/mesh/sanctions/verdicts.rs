@@ -35,7 +35,7 @@ impl Mesh {
                 self.sanctions.kept.insert(node, evidence);
             }
             if node == self.me {
-                Mark::Quarantined.hit();
+                Mark::IsolatedItself.hit();
                 self.stop_for_isolation(now, out);
                 self.joining.isolate();
                 out.push(Effect::IsolateSelf);
@@ -89,7 +89,13 @@ impl Mesh {
         let mut notes = Vec::new();
         for (subject, _, accusations) in self.sanctions.quorum.cases() {
             let node = subject.node;
-            if self.is_demoted(now.at, node) && open_incident(node).is_none() && !self.state.is_isolated(node)
+            // A quarantine has an incident of its own.
+            let is_covered =
+                || self.state.quarantines.contains_key(&node) || self.unrecorded_quarantine(now).is_some();
+            if self.is_demoted(now.at, node)
+                && open_incident(node).is_none()
+                && !self.state.is_isolated(node)
+                && !is_covered()
             {
                 notes.push(note(node, IncidentText::Demoted { node: self.state.name_of(node) }, false));
                 notes.extend(
@@ -110,7 +116,8 @@ impl Mesh {
 
     /// Updates the demoted nodes, and the endpoints that this node must give up if it is one of them.
     pub(in crate::mesh) fn demote(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let demoted = self.sanctions.quorum.demoted(now);
+        let mut demoted = self.sanctions.quorum.demoted(now);
+        demoted.extend(self.state.quarantines.keys());
         let before = core::mem::replace(&mut self.sanctions.demoted, demoted);
         let yielded = self.state.site.endpoints.keys().filter(|name| self.has_to_yield(now, name, self.me));
         let yielded: BTreeSet<Name> = yielded.cloned().collect();

@@ -27,7 +27,7 @@ use core::net::IpAddr;
 /// A server that has become healthy starts with a quarter of its weight, and gains one more in each step.
 const SLOW_START_STEP: Span = Span::from_ms(3_000);
 /// How long a server must be able to forward before it is listed. It limits the updates that a flapping one causes.
-const LISTED_AFTER: Span = Span::from_ms(5_000);
+pub(super) const LISTED_AFTER: Span = Span::from_ms(5_000);
 /// Longer than a restarted forwarder needs to connect.
 const UNREACHABLE_AFTER: Span = Span::from_ms(10_000);
 
@@ -132,13 +132,13 @@ impl Mesh {
     }
 
     /// The trusted servers, this one included. An isolated node has none.
-    fn servers(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn servers(&self) -> impl Iterator<Item = NodeId> {
         let is_isolated = self.joining.is_isolated();
         self.peers().chain([self.me]).filter(move |node| !is_isolated && self.state.is_server(*node))
     }
 
     /// Whether a node is neither drained, on probation nor demoted.
-    fn is_in_service(&self, node: NodeId) -> bool {
+    pub(super) fn is_in_service(&self, node: NodeId) -> bool {
         self.state.members.get(&node).is_some_and(|member| member.standing == Standing::Active)
             && !self.sanctions.demoted().contains(&node)
     }

@@ -81,8 +81,14 @@ impl Leases {
         }
     }
 
-    pub(crate) fn take_routing(&mut self, seen: RoutingSeen) {
-        self.routing.insert(seen.endpoint.clone(), seen);
+    /// Returns whether it is news.
+    pub(super) fn take_routing(&mut self, seen: RoutingSeen) -> bool {
+        self.routing.insert(seen.endpoint.clone(), seen.clone()) != Some(seen)
+    }
+
+    /// Whether visitors reached this node when that was last known.
+    pub(super) fn is_routed(&self, name: &Name) -> bool {
+        self.routing.get(name).is_some_and(|seen| matches!(seen.progress, Progress::Active { .. }))
     }
 
     /// Epochs are not compared, because a holder continues under later plans without routing again.
@@ -432,10 +438,14 @@ impl Mesh {
             return better.or_else(|| others().find(|node| needs_no_token(node) && has_data(node)));
         }
         let leaving = self.readiness(name) == Readiness::Never;
-        others()
-            .find(fit)
-            .or_else(|| others().find(ready))
-            .or_else(|| others().find(|node| leaving && self.peer_table.fresh_report(now, *node).is_some()))
+        // Its application cannot reach the database while its quarantine is in force, and the takeover suspends that.
+        let may_work =
+            |node: &NodeId| self.state.is_quarantined(*node) && !self.state.site.databases.is_empty();
+        others().find(fit).or_else(|| others().find(ready)).or_else(|| {
+            others().find(|node| {
+                (leaving || may_work(node)) && self.peer_table.fresh_report(now, *node).is_some()
+            })
+        })
     }
 
     /// Whether a node's fresh report shows all services of an endpoint as healthy.

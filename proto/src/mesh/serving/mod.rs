@@ -8,3 +8,4 @@ pub(super) mod records;
 pub(super) mod rollback_check;
 pub(super) mod shutdown;
 pub(super) mod tiebreak;
+pub(super) mod token_server;

@@ -1,12 +1,11 @@
 //! The rollback check at startup: a node promises nothing until a majority has answered with the progress
 //! that it has seen from this node.
 //!
-//! Answers are authenticated by their connection, not signed, and each is trusted. One lying peer can:
-//! - claim *more* than it saw. This node then treats its store as an old image and restarts for as long as
-//!   the liar answers, without promising or voting. For the mesh, that is the same as one node being down.
-//! - claim *less*. This is harmless while the store is intact. A restored image can vote again only with a
+//! An answer is a statement that this node has signed itself, so a peer cannot make an intact store look old. One lying peer can:
+//! - claim *less* than it saw. This is harmless while the store is intact. A restored image can vote again only with a
 //!   second fault: the store was really rolled back, and this node and the liar form a majority before an
 //!   honest peer answers.
+//! - overstate its own term or log to a node that really was restored. That node then waits, and stores nothing of the claim.
 //!
 //! A majority is enough, but the node waits briefly for silent peers. One of them may know that a
 //! [`crate::recovery`] has replaced these voters.
@@ -24,10 +23,12 @@
 
 use crate::config::Config;
 use crate::id::NodeId;
-use crate::limits::{LONE_AFTER, PATIENCE, ROLLBACK_CHECK_EVERY, ROLLBACK_CHECK_GRACE};
+use crate::limits::{LONE_AFTER, PATIENCE, ROLLBACK_CHECK_EVERY, ROLLBACK_CHECK_GRACE, TERM_JUMP_MAX};
 use crate::liveness::Row;
 use crate::marks::Mark;
-use crate::memory::{Memories, Memory, RecentStates, RollbackCheck, RollbackStatus, one_of_each_majority};
+use crate::memory::{
+    Memories, Memory, PROVEN_SINCE, RecentStates, RollbackCheck, RollbackStatus, one_of_each_majority,
+};
 use crate::mesh::{Effect, Mesh, Now, Start, Task, send};
 use crate::message::Message;
 use crate::report::{Report, VerifiedReport};
@@ -43,9 +44,13 @@ use alloc::{
 const LONG_WAIT: Span = Span::from_ms(60_000);
 /// A peer that reports more starts or terms than this since the image was made is lying.
 const LEAP_MAX: u64 = 1 << 32;
+/// How far one peer's log may be ahead of all else that a restored node knows. The leader has to commit as many entries before that
+/// node can promise again.
+const ENTRIES_AHEAD_MAX: u64 = 16;
 
 /// Whether this node has joined the mesh.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a node has only one")]
 pub(crate) enum Phase {
     /// The rollback check is running.
     CheckingRollback {
@@ -77,7 +82,8 @@ pub(crate) struct Joining {
 
 impl Joining {
     pub(crate) fn new(now: Instant, start: &Start) -> Self {
-        let check = RollbackCheck::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
+        let check =
+            RollbackCheck::new(start.own.clone(), start.incarnation, start.moved && Rule::Copy.holds());
         Self {
             phase: Phase::CheckingRollback { check, ask_at: now },
             known: start.own.durable,
@@ -137,6 +143,12 @@ impl Mesh {
 
     pub(crate) fn take_rollback_answer(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
         if let Phase::CheckingRollback { check, ask_at } = &mut self.joining.phase {
+            let needs_proof = self.state.version >= PROVEN_SINCE && Rule::ProvenAnswer.holds();
+            let memory = if needs_proof {
+                memory.and_then(|memory| memory.proven(&self.state, self.me))
+            } else {
+                memory
+            };
             check.answer(now, from, memory);
             if !check.keeps_asking() {
                 *ask_at = Instant::ZERO;
@@ -168,7 +180,7 @@ impl Mesh {
         } else if now.since(self.joining.in_touch) >= LONE_AFTER {
             let own = self.own_progress();
             self.joining.phase = Phase::CheckingRollback {
-                check: RollbackCheck::new(own, own.incarnation, false),
+                check: RollbackCheck::new(own, self.reporter.incarnation(), false),
                 ask_at: now,
             };
             out.push(Effect::Task(Task::Withdraw));
@@ -179,7 +191,7 @@ impl Mesh {
     fn own_progress(&self) -> Memory {
         let (incarnation, term) = (self.reporter.incarnation(), self.raft.term);
         // Peers remember the longest log that this node ever had.
-        Memory { incarnation, term, durable: self.raft.durable.max(self.joining.known), shared: 0 }
+        Memory { incarnation, term, durable: self.raft.durable.max(self.joining.known), ..Memory::default() }
     }
 
     /// Handles a newly connected peer, which has missed earlier requests and may be waiting for a report.
@@ -207,7 +219,7 @@ impl Mesh {
         let patience_ends = self.started.after(ROLLBACK_CHECK_GRACE);
         let is_heard_out = now >= patience_ends || check.missing(self.me, voters).next().is_none();
         let judged = check.judge(now, self.me, voters);
-        if let RollbackStatus::Outdated { seen } = judged
+        if let RollbackStatus::Outdated { seen } = &judged
             && let Some(beyond) = self.beyond(now, seen)
         {
             Mark::Rejoined.hit();
@@ -258,7 +270,7 @@ impl Mesh {
 
     /// The point up to which this node may have lost votes and entries, once enough other voters have
     /// reported.
-    fn beyond(&self, now: Instant, seen: Memory) -> Option<Memory> {
+    fn beyond(&self, now: Instant, seen: &Memory) -> Option<Memory> {
         let voters = &self.state.config.voters;
         let others: BTreeSet<NodeId> =
             self.peers().filter(|peer| voters.contains(peer) || self.state.wants_vote(*peer)).collect();
@@ -266,6 +278,9 @@ impl Mesh {
         let reports: Vec<&Report> =
             self.peer_table.rows().values().filter(is_fresh).map(|row| &*row.report).collect();
         let own = self.own_progress();
+        if is_overstated(&reports, &own.clone().join(seen.clone())) {
+            return None;
+        }
         let terms = reports.iter().map(|report| report.log.term);
         let term = terms.fold(seen.term.max(own.term), u64::max).saturating_add(1);
         let durable = reports.iter().map(|report| report.log.durable).fold(seen.durable, Ord::max);
@@ -279,7 +294,7 @@ impl Mesh {
         };
         let incarnation = seen.incarnation.max(own.incarnation).saturating_add(1);
         let is_honest = (term - own.term).max(incarnation - own.incarnation) <= LEAP_MAX;
-        is_honest.then_some(Memory { incarnation, term, durable, shared: 0 })
+        is_honest.then_some(Memory { incarnation, term, durable, ..Memory::default() })
     }
 
     /// Whether one of these reports is from a voter of each majority that this node was ever part of.
@@ -333,4 +348,18 @@ impl Mesh {
             Phase::Rejoining => Some("its data is outdated: the agent restarts to rejoin".into()),
         }
     }
+}
+
+/// Whether one report claims a term or a log that neither another report nor this node's own progress comes near. Honest peers agree
+/// as soon as they have a leader. With a single peer, there is nothing to compare.
+fn is_overstated(reports: &[&Report], own: &Memory) -> bool {
+    let stands_out = |own: u64, of: fn(&Report) -> u64, margin: u64| {
+        let mut all = Vec::from_iter(reports.iter().map(|report| of(report)));
+        all.sort_unstable();
+        matches!(all[..], [.., second, highest] if highest > second.max(own).saturating_add(margin))
+    };
+    Rule::ProvenAnswer.holds()
+        && (reports.iter().any(|report| report.log.durable.0 > report.log.term)
+            || stands_out(own.term, |report| report.log.term, TERM_JUMP_MAX)
+            || stands_out(own.durable.1, |report| report.log.durable.1, ENTRIES_AHEAD_MAX))
 }

@@ -34,6 +34,8 @@ enum Profile {
     Lan,
     /// DNS failover with the default lease: time until every name server returns the new holder's address.
     Dns,
+    /// As `dns`, with a drained server as the only one that has the token.
+    TokenServer,
     /// The default lease, for a floating IP: how long until the provider is asked to route it to the next holder.
     FloatingIp,
     /// As `dns`, with two servers and the record of the name as their tiebreaker.
@@ -43,7 +45,7 @@ enum Profile {
 impl Profile {
     const fn lease_ms(self) -> u32 {
         match self {
-            Self::Default | Self::Dns | Self::FloatingIp | Self::Tiebreaker => 350,
+            Self::Default | Self::Dns | Self::TokenServer | Self::FloatingIp | Self::Tiebreaker => 350,
             Self::Lan => 80,
         }
     }
@@ -102,7 +104,9 @@ pub(crate) fn main(options: Options) -> anyhow::Result<ExitCode> {
     for profile in &options.profile {
         reached &= match profile {
             Profile::Default | Profile::Lan => bench(&options, profile.lease_ms(), &directory)?,
-            Profile::Dns | Profile::Tiebreaker => bench_names(&options, *profile, &directory)?,
+            Profile::Dns | Profile::TokenServer | Profile::Tiebreaker => {
+                bench_names(&options, *profile, &directory)?
+            }
             Profile::FloatingIp => bench_addresses(&options, profile.lease_ms(), &directory)?,
         };
     }
@@ -169,7 +173,7 @@ fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow:
     let (lease_ms, nodes) = (profile.lease_ms(), if matches!(profile, Profile::Tiebreaker) { 2 } else { 3 });
     let (program, mut reached) = (options.program()?, true);
     for kind in Kind::ALL {
-        let directory = directory.join(format!("{kind:?}-{nodes}"));
+        let directory = directory.join(format!("{kind:?}-{profile:?}"));
         std::fs::create_dir(&directory)?;
         let family = if options.ipv6 { Family::Ip6 } else { Family::Ip4 };
         let program = program.clone();
@@ -189,8 +193,16 @@ fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow:
             );
             continue;
         }
+        let has_token_server = matches!(profile, Profile::TokenServer);
+        if has_token_server {
+            mesh.use_token_server()?;
+        }
         let took = (0..options.runs).map(|_| mesh.lose_holder()).collect::<anyhow::Result<Vec<_>>>()?;
-        reached &= print_times(options, &format!("host lost, {kind:?}"), lease_ms, &took, NAMED_P50_MS_MAX);
+        let name = format!("{}, {kind:?}", if has_token_server { "token server" } else { "host lost" });
+        reached &= print_times(options, &name, lease_ms, &took, NAMED_P50_MS_MAX);
+        if has_token_server {
+            continue;
+        }
         let took = mesh.lose_holder_of_cached_name()?;
         println!(
             "{:<26} {lease_ms:>3} ms {:>4} {:>6} {:>4} ms",

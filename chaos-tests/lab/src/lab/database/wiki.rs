@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use stead_proto::features::database::spec::Alone;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 
 use super::DatabaseLab;
 
@@ -98,7 +98,13 @@ fn adopt(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let on = ["a", "b", "c"].into_iter().map(str::parse).collect::<Result<_, _>>()?;
     let (name, spec) = (
         "uploads".parse::<stead_proto::id::Name>()?,
-        FilesSpec { on, path: format!("{HOME}/uploads"), every_ms: 1_000, kind: FilesKind::Directory },
+        FilesSpec {
+            intake: Intake::default(),
+            on,
+            path: format!("{HOME}/uploads"),
+            every_ms: 1_000,
+            kind: FilesKind::Directory,
+        },
     );
     lab.until("the site has the uploads", |lab| {
         lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)

@@ -60,14 +60,14 @@ impl Workstation {
         self.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &self.hosts.ssh]].concat(), code)
     }
 
-    /// Checks that the servers have the token for themselves, and that the witness has none.
-    pub(super) fn check_tokens(&self) -> anyhow::Result<()> {
+    /// Checks that these servers have the token for themselves, and that the others have none.
+    pub(super) fn check_tokens(&self, with: &[&str], without: &[&str]) -> anyhow::Result<()> {
         let wanted = format!("600\n{}", fs::read_to_string(&self.dns.token_file)?);
-        for name in ["web1", "web2"] {
+        for name in with {
             let found = self.hosts.on(name, "cd /etc/stead; stat -c %a dns.token; cat dns.token")?;
             ensure!(found == wanted, "{name} has {found}");
         }
-        self.hosts.on("tiny", "test ! -e /etc/stead/dns.token").map(drop)
+        without.iter().try_for_each(|name| self.hosts.on(name, "test ! -e /etc/stead/dns.token").map(drop))
     }
 
     /// Runs `stead`, expects the exit code `code`, and prints and returns the output.
@@ -128,7 +128,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     fs::copy(&dns.token_file, directory.join("dns.token"))?;
     let said = workstation.deploys(0)?;
     ensure!(said.contains("the firewall is on") && !said.contains("Next steps"), "{said}");
-    workstation.check_tokens()?;
+    workstation.check_tokens(&["tiny"], &["web1", "web2"])?;
     workstation.until_named(&[0, 1])?;
     let name = &workstation.visit(0)?;
     ensure!(workstation.visit(1)? == *name, "visitors are not forwarded through the firewall");

@@ -56,7 +56,7 @@ pub fn running_site_walk(program: &Path, directory: &Path) -> anyhow::Result<()>
     apply(&[], 0)?;
     fs::write(directory.join("dns.token"), "another")?;
     ensure!(apply(&[], 1)?.contains("differs from dns.token"));
-    workstation.check_tokens()?;
+    workstation.check_tokens(&["web1", "web2"], &["tiny"])?;
     workstation.until_named(&[0, 1])?;
 
     write_site(WRONG_URL)?;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Measurements use the replies of all the zone's name servers to a client outside the mesh.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -12,7 +12,9 @@ use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT};
 use stead_deploy::lab::LabHost;
 use stead_node::dns::NameServers;
 use stead_proto::dns;
+use stead_proto::order::Act;
 use stead_proto::site::Driver;
+use stead_proto::site::tokens::Tokens;
 
 use super::{TIMEOUT, launch_with_spare_host, redirect};
 use crate::flood::scene::all_joined;
@@ -61,6 +63,18 @@ impl NamedMesh {
     pub fn use_tiebreaker(&mut self) -> anyhow::Result<()> {
         self.stage.change_site(|site| site.charter.tiebreaker = site.endpoints.keys().next().cloned())?;
         self.until_the_tiebreaker_is_free()
+    }
+
+    /// Drains a server that does not serve, and makes it the token server.
+    ///
+    /// # Errors
+    /// If a step fails or times out. Includes the nodes' logs.
+    pub fn use_token_server(&mut self) -> anyhow::Result<()> {
+        let holder = self.until_it_leads_to_the_holder()?;
+        let other = self.stage.player((holder + 1) % self.stage.players.len())?;
+        let (id, tokens) = (other.id, Tokens { on: other.name.clone(), addresses: BTreeMap::new() });
+        self.stage.order(holder, Act::Drain { node: id, drained: true })?;
+        self.stage.change_site(|site| site.tokens = Some(Box::new(tokens)))
     }
 
     /// Waits until the tiebreaker is active and neither voter has its vote.

@@ -1,4 +1,4 @@
-//! No honest node is isolated, under any combination of faults.
+//! No honest node is isolated or put into quarantine, under any combination of faults.
 
 use std::collections::BTreeSet;
 use stead_proto::id::NodeId;
@@ -8,6 +8,8 @@ use stead_proto::state::State;
 pub struct HonestStay {
     hostile: BTreeSet<NodeId>,
     isolated: BTreeSet<NodeId>,
+    /// The honest node from which an operator floods.
+    pub scanning: Option<NodeId>,
 }
 
 impl HonestStay {
@@ -24,7 +26,14 @@ impl HonestStay {
                 return Err(format!("honest node {node} was isolated"));
             }
         }
-        Ok(())
+        match state
+            .quarantines
+            .keys()
+            .find(|node| !self.hostile.contains(node) && self.scanning != Some(**node))
+        {
+            Some(node) => Err(format!("honest node {node} is in quarantine")),
+            None => Ok(()),
+        }
     }
 
     pub fn isolated(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod destinations;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod supplies;
 
 use stead_deploy::servers::Host;

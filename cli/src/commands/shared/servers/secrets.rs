@@ -34,7 +34,7 @@ pub(super) struct Secret {
     found: BTreeMap<Name, Option<FoundFile>>,
 }
 
-struct LocalFile {
+pub(crate) struct LocalFile {
     path: PathBuf,
     bytes: Zeroizing<Vec<u8>>,
     hash: String,
@@ -107,7 +107,7 @@ pub(super) fn by_path<'a>(needs: &[(&'a Name, BTreeSet<&'a str>)]) -> BTreeMap<&
     servers
 }
 
-fn read_local(path: &str, site_file: Option<&Path>) -> Result<LocalFile, String> {
+pub(crate) fn read_local(path: &str, site_file: Option<&Path>) -> Result<LocalFile, String> {
     let name = path.strip_prefix(CONFIG_DIR).and_then(|rest| rest.strip_prefix('/'));
     let name = name.filter(|name| !name.is_empty() && !name.contains('/') && !OWN_FILES.contains(name));
     let (Some(name), Some(site_file)) = (name, site_file) else { return Err(BY_HAND.into()) };

@@ -9,6 +9,7 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
 use stead_proto::time::{Instant, Span};
 
+use super::adopted;
 use super::router::{GRACE_PERIOD, HeldLease, Outcome, Router, RoutingInputs};
 use crate::base::clock;
 use crate::dns::{self, Behind, Failure, NameServers, Service};
@@ -31,6 +32,7 @@ pub(crate) struct DomainRouter {
     update: Option<DnsUpdate>,
     /// The last records that needed no change, and when they were read.
     settled: Option<(Instant, Records)>,
+    is_adopted: bool,
 }
 
 /// The state of the DNS update for one epoch.
@@ -56,6 +58,7 @@ impl DomainRouter {
             name_servers: None,
             update: None,
             settled: None,
+            is_adopted: false,
         }
     }
 
@@ -124,7 +127,7 @@ impl DomainRouter {
                 tracing::info!(
                     event = %log_events::DNS_UPDATED,
                     host = self.host, addresses = ?next.addresses, took_us = clock::us_since(begun),
-                    "the records point to this server"
+                    "the records point to the holder"
                 );
                 if let Some(update) = self.update.as_mut().filter(|update| update.relisted.is_none()) {
                     (update.old_ttl_s, update.written) = (found.ttl_s, None);
@@ -180,11 +183,17 @@ impl DomainRouter {
         let servers = context.all_addresses();
         let mut addresses = own.clone();
         if self.lists_peers {
-            match &context.forwarding.borrow().listed {
-                Some(listed) => addresses.extend(listed),
-                None => addresses.extend(&found.addresses),
-            }
+            let known = || {
+                found
+                    .addresses
+                    .iter()
+                    .copied()
+                    .filter(|_| found.has_mark_of(context.states.borrow().cluster))
+                    .collect()
+            };
+            addresses.extend(held.listed(context).unwrap_or_else(known));
         }
+        self.is_adopted |= adopted::check(context, &self.dns, &self.host, &found);
         let fits =
             |update: &DnsUpdate| update.epoch == held.epoch && update.writer.wanted().addresses == addresses;
         if !self.update.as_ref().is_some_and(fits) {
@@ -199,6 +208,9 @@ impl DomainRouter {
             });
         }
         let update = self.update.as_mut().expect("it was just made");
+        if self.is_adopted {
+            update.writer.adopt();
+        }
         match update.writer.next(&found, held.held_for(), &servers) {
             Step::Rest => {
                 let outcome = self.check_propagation(held, &found);
@@ -217,13 +229,17 @@ impl DomainRouter {
 
 impl Router for DomainRouter {
     fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
-        let addresses = self.fixed.map_or_else(|| context.own_addresses(), |address| [address].into());
+        let addresses = self.fixed.map_or_else(|| held.addresses(context), |address| [address].into());
         self.point(context, held, &addresses)
     }
 
-    fn dry_run(&mut self, _: &RoutingInputs) -> Outcome {
-        if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
-            return Outcome::Failed(failure);
+    fn dry_run(&mut self, context: &RoutingInputs) -> Outcome {
+        match self
+            .service()
+            .and_then(|service| service.read().and_then(|found| service.may_change().map(|()| found)))
+        {
+            Ok(found) => self.is_adopted |= adopted::check(context, &self.dns, &self.host, &found),
+            Err(failure) => return Outcome::Failed(failure),
         }
         self.find_name_servers();
         Outcome::Done(Progress::Ready)
@@ -231,6 +247,14 @@ impl Router for DomainRouter {
 
     fn close(&mut self) {
         (self.service, self.settled) = (None, None);
+    }
+
+    fn forget_holder(&mut self) {
+        self.update = None;
+    }
+
+    fn is_adopted(&self) -> bool {
+        self.is_adopted
     }
 }
 

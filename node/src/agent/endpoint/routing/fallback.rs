@@ -59,7 +59,7 @@ impl Router for Fallback {
         let addresses = match self.target {
             Target::Undecided => return Outcome::Waits,
             Target::FloatingIp => BTreeSet::from([self.floating_ip.address()]),
-            Target::OwnAddress => context.own_addresses(),
+            Target::OwnAddress => held.addresses(context),
         };
         self.domain.point(context, held, &addresses)
     }
@@ -73,6 +73,16 @@ impl Router for Fallback {
     fn close(&mut self) {
         self.floating_ip.close();
         self.domain.close();
+    }
+
+    fn forget_holder(&mut self) {
+        (self.is_routed, self.target) = (false, Target::Undecided);
+        self.floating_ip.forget_holder();
+        self.domain.forget_holder();
+    }
+
+    fn is_adopted(&self) -> bool {
+        self.domain.is_adopted()
     }
 
     fn is_fallback(&self) -> bool {

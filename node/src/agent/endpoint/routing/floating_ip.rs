@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::routing::Progress;
+use stead_proto::time::{Instant, Span};
 
 use super::router::{HeldLease, Outcome, Router, RoutingInputs};
 use crate::api::Failure;
@@ -15,23 +16,35 @@ use crate::floating::{self, Provider};
 use crate::log_events;
 use crate::vip::own_addresses;
 
+/// Hetzner's Robot allows few requests.
+const SURVEY_EVERY: Span = Span::from_ms(900_000);
+
 pub(crate) struct FloatingIpRouter {
     floating: FloatingIp,
     address: IpAddr,
     provider: Option<Box<dyn Provider>>,
     /// Whether the provider's last answer was that the address is routed to another server.
     is_elsewhere: bool,
+    /// On the token server: when the other servers are checked next, and the last result.
+    surveyed: Option<(Instant, Result<(), Failure>)>,
 }
 
 impl FloatingIpRouter {
     pub(crate) const fn new(floating: FloatingIp, address: IpAddr) -> Self {
-        Self { floating, address, provider: None, is_elsewhere: false }
+        Self { floating, address, provider: None, is_elsewhere: false, surveyed: None }
     }
 
-    fn provider(&mut self, context: &RoutingInputs) -> Result<&mut Box<dyn Provider>, Failure> {
+    fn provider(
+        &mut self,
+        context: &RoutingInputs,
+        held: Option<&HeldLease>,
+    ) -> Result<&mut Box<dyn Provider>, Failure> {
         if self.provider.is_none() {
-            let provider = floating::open(&self.floating, self.address, &context.own_addresses())?;
-            let is_missing = |private: &IpAddr| own_addresses().is_ok_and(|own| !own.contains(private));
+            let addresses = held.map_or_else(|| context.own_addresses(), |held| held.addresses(context));
+            let provider = floating::open(&self.floating, self.address, &addresses)?;
+            let is_own = held.is_none_or(|held| held.destination.is_none());
+            let is_missing =
+                |private: &IpAddr| is_own && own_addresses().is_ok_and(|own| !own.contains(private));
             if let Some(private) = provider.arrives_at().filter(is_missing) {
                 return Err(Failure::Refused(format!(
                     "visitors would arrive at {private}, which this server does not have: add it to its network interface"
@@ -42,6 +55,33 @@ impl FloatingIpRouter {
         Ok(self.provider.as_mut().expect("it was just opened"))
     }
 
+    /// The servers have no token, so the token server checks for each that the address could be routed to it.
+    fn survey(&self, context: &RoutingInputs) -> Result<(), Failure> {
+        let state = context.states.borrow().clone();
+        let servers =
+            state.members.keys().filter(|node| state.is_server(**node) && !state.is_isolated(**node));
+        servers.into_iter().try_for_each(|node| {
+            let mut provider = floating::open(&self.floating, self.address, &state.signed_addresses(*node))?;
+            provider.is_routed_here().and(provider.may_route())
+        })
+    }
+
+    /// The first one follows a takeover with the next check.
+    fn survey_if_due(&mut self, context: &RoutingInputs) -> Result<(), Failure> {
+        let now = clock::now();
+        let next = match self.surveyed.take() {
+            None => (now, Ok(())),
+            Some((due, result)) if now < due => (due, result),
+            Some(_) => {
+                let result = self.survey(context).or_else(|failure| {
+                    if matches!(failure, Failure::Refused(_)) { Err(failure) } else { Ok(()) }
+                });
+                (now.after(SURVEY_EVERY), result)
+            }
+        };
+        self.surveyed.insert(next).1.clone()
+    }
+
     pub(crate) const fn address(&self) -> IpAddr {
         self.address
     }
@@ -49,12 +89,12 @@ impl FloatingIpRouter {
     /// Whether the provider routes the address to this node; requests it if not.
     pub(crate) fn assign(&mut self, context: &RoutingInputs, held: &HeldLease) -> Result<bool, Failure> {
         let begun = clock::now();
-        self.is_elsewhere = !self.provider(context)?.is_routed_here()?;
+        self.is_elsewhere = !self.provider(context, Some(held))?.is_routed_here()?;
         if !self.is_elsewhere {
             return Ok(true);
         }
         if held.is_on() {
-            self.provider(context)?.route_here()?;
+            self.provider(context, Some(held))?.route_here()?;
             self.is_elsewhere = false;
             tracing::info!(
                 event = %log_events::ADDRESS_ASSIGNED,
@@ -69,6 +109,13 @@ impl Router for FloatingIpRouter {
     fn route(&mut self, context: &RoutingInputs, held: &HeldLease) -> Outcome {
         match self.assign(context, held) {
             Ok(true) => {
+                if held.destination.is_some()
+                    && let Err(failure) = self.survey_if_due(context)
+                {
+                    return Outcome::Blocked(format!(
+                        "{failure}. The site stays here, but could not move now"
+                    ));
+                }
                 let (since_unix_ms, took_ms) = (clock::unix_ms(), held.held_for().as_ms());
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
             }
@@ -79,8 +126,12 @@ impl Router for FloatingIpRouter {
     }
 
     fn dry_run(&mut self, context: &RoutingInputs) -> Outcome {
-        let checked =
-            self.provider(context).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
+        let checked = if context.states.borrow().site.tokens.is_some() {
+            self.survey(context)
+        } else {
+            self.provider(context, None)
+                .and_then(|provider| provider.is_routed_here().and(provider.may_route()))
+        };
         match checked {
             Ok(()) => Outcome::Done(Progress::Ready),
             Err(failure) => Outcome::Failed(failure),
@@ -88,6 +139,10 @@ impl Router for FloatingIpRouter {
     }
 
     fn close(&mut self) {
-        self.provider = None;
+        (self.provider, self.surveyed) = (None, None);
+    }
+
+    fn forget_holder(&mut self) {
+        self.close();
     }
 }

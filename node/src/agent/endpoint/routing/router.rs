@@ -12,6 +12,7 @@ use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
 use stead_proto::roster::Member;
 use stead_proto::routing::Progress;
+use stead_proto::site::tokens::Destination;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, watch};
@@ -27,6 +28,7 @@ pub(crate) struct RoutingInputs {
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) forwarding: watch::Receiver<Arc<Forwarding>>,
     pub(crate) events: mpsc::Sender<Event>,
+    pub(crate) data_dir: std::path::PathBuf,
 }
 
 impl RoutingInputs {
@@ -42,7 +44,13 @@ impl RoutingInputs {
     pub(crate) fn all_addresses(&self) -> BTreeSet<IpAddr> {
         let state = self.states.borrow().clone();
         let shared = state.site.endpoints.values().map(|spec| spec.address);
-        host_addresses(state.members.values()).into_iter().chain(self.own_addresses()).chain(shared).collect()
+        let signed = state.members.keys().flat_map(|node| state.signed_addresses(*node));
+        host_addresses(state.members.values())
+            .into_iter()
+            .chain(signed)
+            .chain(self.own_addresses())
+            .chain(shared)
+            .collect()
     }
 }
 
@@ -50,12 +58,14 @@ fn host_addresses<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet
     members.into_iter().flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
 }
 
-/// A lease that this node holds.
+/// A lease that this node holds, or as the token server routes for.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldLease {
     pub(crate) epoch: Epoch,
     pub(crate) since: Instant,
     pub(crate) lease: Arc<AtomicU64>,
+    /// `None` for its own.
+    pub(crate) destination: Option<Destination>,
 }
 
 impl HeldLease {
@@ -65,7 +75,21 @@ impl HeldLease {
 
     /// Whether the lease is still valid, so that changes are allowed.
     pub(crate) fn is_on(&self) -> bool {
-        self.lease.load(Ordering::Relaxed) > clock::now().as_ns()
+        self.destination.is_some() || self.lease.load(Ordering::Relaxed) > clock::now().as_ns()
+    }
+
+    /// Where visitors reach the holder.
+    pub(crate) fn addresses(&self, context: &RoutingInputs) -> BTreeSet<IpAddr> {
+        self.destination
+            .as_ref()
+            .map_or_else(|| context.own_addresses(), |it| context.states.borrow().signed_addresses(it.holder))
+    }
+
+    /// The addresses of the servers that forward to the holder. `None` if the name should keep those that it has.
+    pub(crate) fn listed(&self, context: &RoutingInputs) -> Option<BTreeSet<IpAddr>> {
+        let Some(destination) = &self.destination else { return context.forwarding.borrow().listed.clone() };
+        let state = context.states.borrow();
+        Some(destination.listed.iter().flat_map(|node| state.signed_addresses(*node)).collect())
     }
 }
 
@@ -92,6 +116,14 @@ pub(crate) trait Router: Send {
 
     /// Closes its clients, so that the next check reads the token again.
     fn close(&mut self);
+
+    /// The token server now routes for another holder.
+    fn forget_holder(&mut self) {}
+
+    /// Whether the name is known to be the mesh's.
+    fn is_adopted(&self) -> bool {
+        true
+    }
 
     /// Whether the name has had to take the place of the floating IP.
     fn is_fallback(&self) -> bool {

@@ -19,6 +19,7 @@ use crate::features::database::drain::Drain;
 use crate::features::database::error::Error;
 use crate::features::database::inputs::Inputs;
 use crate::features::database::password::native_text;
+use crate::features::database::previous;
 use crate::features::database::program::{self, COPY_SILENCE_MAX, PROVE_WITHIN, QUICK, SLOW, print};
 
 const POLL: Duration = Duration::from_millis(5);
@@ -57,12 +58,36 @@ impl MariaDb {
                 self.query(&self.dialect.set_awaited(awaited), QUICK).await.map(drop)
             }
             // Neither server can undo a commit.
-            Action::Rewind | Action::Copy { keeps_old: false } => self.copy("old", inputs).await,
-            Action::Copy { keeps_old: true } => {
-                let now = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-                self.copy(&format!("replaced-{now}"), inputs).await
+            Action::Rewind | Action::Copy { keeps_old: false } => {
+                self.copy(&previous::name(false), inputs).await
+            }
+            Action::Copy { keeps_old: true } => self.copy(&previous::name(true), inputs).await,
+        }
+    }
+
+    pub(in crate::features::database) fn expiry(&self) -> (&Path, Command) {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-ec", previous::EXPIRE]).env("SIDE", &self.directory.side);
+        (&self.directory.side, command)
+    }
+
+    /// A session keeps the rights that it began with, and can hold a lock that keeps them from changing.
+    pub(in crate::features::database) async fn restrict(
+        &mut self,
+        quarantined: &BTreeSet<NodeId>,
+    ) -> Result<(), Error> {
+        for node in self.look().await?.nodes("accounts") {
+            let (user, rights) = (role_of(node), dialect::RIGHTS_FOR_DUMPS);
+            if quarantined.contains(&node) {
+                let sessions = format!("user = '{user}' and {ALL_SESSIONS}");
+                self.end_sessions(&sessions).await?;
+                self.query(&format!("revoke {rights} on *.* from {user}@'127.0.0.1'"), PROVE_WITHIN).await?;
+                self.end_sessions(&sessions).await?;
+            } else {
+                self.query(&format!("grant {rights} on *.* to {user}@'127.0.0.1'"), PROVE_WITHIN).await?;
             }
         }
+        Ok(())
     }
 
     pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {

@@ -25,6 +25,8 @@ pub(super) const ALL_SESSIONS: &str =
 pub(super) const WRITERS: &str = r"
 select group_concat(user, ':', substring(host, locate(':', concat(host, ':')) + 1)) as sessions from information_schema.processlist
 where host not like '%:%:%' and binary user in (select binary user from mysql.db where insert_priv = 'Y')\G do 0";
+/// What a copy needs only to fetch all data anew.
+pub(super) const RIGHTS_FOR_DUMPS: &str = "reload, select, show view, trigger, event";
 /// Those through the relay.
 pub(super) const APPLICATIONS: &str =
     "host like '%:%' and user <> 'system user' and command not like 'Binlog Dump%'";

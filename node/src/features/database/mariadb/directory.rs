@@ -40,9 +40,8 @@ impl Directory {
         };
         // A link is followed, so that new copies are made on the right disk.
         let data = data.canonicalize().unwrap_or_else(|_| data.components().collect());
-        let is_of_root =
-            |path: &Path| fs::metadata(path).is_ok_and(|file| file.uid() == 0 && file.mode() & 0o002 == 0);
-        if !data.to_str().is_some_and(is_plain_path) || !data.ancestors().skip(1).all(is_of_root) {
+        if !data.to_str().is_some_and(is_plain_path) || crate::base::disk::ensure_own_parents(&data).is_err()
+        {
             let rule = "may have only letters, digits and - _ . @ +, and all directories above it must belong to root";
             return Err(Error::Refused(format!("the directory {data:?} {rule}")));
         }

@@ -1,7 +1,7 @@
 //! The dialect of Oracle's MySQL. Its GTIDs are sets, so a position is their number. Each timeline begins with an empty
 //! transaction whose GTID has the epoch.
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, RIGHTS_FOR_DUMPS};
 use super::look::TIMELINES_UUID;
 use crate::features::database::session::Session;
 
@@ -52,7 +52,7 @@ loose_mysql_native_password = ON",
     add_copy: |user, verifier| {
         format!(
             "create user if not exists {user}@'127.0.0.1' identified with mysql_native_password as '{verifier}';
-             grant replication slave, replication client, reload, select, show view, trigger, event on *.* to {user}@'127.0.0.1';\n"
+             grant replication slave, replication client, {RIGHTS_FOR_DUMPS} on *.* to {user}@'127.0.0.1';\n"
         )
     },
     // Timers count picoseconds.

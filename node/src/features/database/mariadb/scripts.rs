@@ -24,7 +24,7 @@ own="$own --innodb-buffer-pool-size=128M"
 load="$CLIENT --no-defaults --socket=stead.sock $PLAIN --binary-mode --max-allowed-packet=1G"
 fail() { grep -m 1 ERROR stead.log >&2; exit 1; }"#,
     r#"
-$SERVER $own --innodb-flush-log-at-trx-commit=0 --max-allowed-packet=1G < /dev/null > /dev/null 2>&1 &
+$SERVER $own --secure-file-priv=$NEW/mysql --innodb-flush-log-at-trx-commit=0 --max-allowed-packet=1G < /dev/null > /dev/null 2>&1 &
 server=$!
 trap 'kill -KILL $server 2> /dev/null || true' EXIT
 until $load -e 'do 0' 2> /dev/null; do

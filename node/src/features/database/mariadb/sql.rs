@@ -1,6 +1,6 @@
 //! MariaDB's dialect. A primary's `server_id` is its epoch, so the last GTID tells both the timeline and the position.
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, RIGHTS_FOR_DUMPS};
 use crate::features::database::session::Session;
 
 pub(super) const MARIADB: Dialect = Dialect {
@@ -38,7 +38,7 @@ loose_slave_connections_needed_for_purge = 0",
     begin_timeline: |_| String::new(),
     add_copy: |user, verifier| {
         format!(
-            "grant replication slave, binlog monitor, reload, select, show view, trigger, event on *.*
+            "grant replication slave, binlog monitor, {RIGHTS_FOR_DUMPS} on *.*
                to {user}@'127.0.0.1' identified by password '{verifier}';\n"
         )
     },

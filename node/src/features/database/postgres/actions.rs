@@ -1,6 +1,7 @@
 //! Carries out a keeper's actions.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -12,6 +13,7 @@ use super::{Postgres, scripts, sql};
 use crate::features::database::disk::until;
 use crate::features::database::error::Error;
 use crate::features::database::inputs::Inputs;
+use crate::features::database::previous;
 use crate::features::database::program::{self, COPY_SILENCE_MAX, PROVE_WITHIN, QUICK, SLOW};
 
 const POLL: Duration = Duration::from_millis(2);
@@ -44,13 +46,20 @@ impl Postgres {
             Action::Relax(awaited) => self.set_awaited(awaited).await,
             Action::Rewind => self.refill(scripts::REWIND, "", inputs).await,
             Action::Copy { keeps_old } => {
-                self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, inputs).await
+                self.refill(scripts::COPY, &previous::name(*keeps_old), inputs).await
             }
         }
     }
 
     pub(in crate::features::database) async fn keep_log(&mut self, ms: Option<u64>) -> Result<(), Error> {
         self.query(&sql::keep_log(ms), self.patience).await.map(drop)
+    }
+
+    /// It takes no lock, because a promotion must not wait for it.
+    pub(in crate::features::database) fn expiry(&self) -> (&Path, Command) {
+        let (mut command, [_, side]) = (self.command("/bin/sh"), self.directory.inner_paths());
+        command.args(["-ec", previous::EXPIRE]).env("SIDE", side);
+        (&self.directory.side, command)
     }
 
     pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {
@@ -191,7 +200,7 @@ impl Postgres {
         self.store_password().await?;
         self.run(scripts::LOG_IN, &conninfo).await?;
         self.stop().await?;
-        let mut command = self.script(script, &conninfo);
+        let mut command = self.script(&[scripts::OWN_SETTINGS, script].concat(), &conninfo);
         command.env("ROLE", &self.role).env("KEEP", keep);
         let settings =
             format!("\nprimary_slot_name = '{}'\nprimary_conninfo = '{}'\n", self.role, self.conninfo);

@@ -35,32 +35,59 @@ pg_ctl start --silent --pgdata "$DATA" --log "$SIDE/log" --timeout 2 < /dev/null
 /// A rewind or a copy stops PostgreSQL, so this comes first.
 pub(super) const LOG_IN: &str = r#"psql -XwqAt --dbname "$TEXT dbname=postgres" --command '' "#;
 
-/// Both of the following take the primary's settings along, so they append this server's from the standard input.
+/// Comes before each of the next two, which bring the primary's files of settings along. It saves this server's files. Then
+/// `own_settings DIRECTORY` puts back every setting that runs a program, loads code, names a file or belongs to an extension, and the
+/// rules for logins. It appends the standard input.
+pub(super) const OWN_SETTINGS: &str = r#"
+export own='^\s*(\w*(command|librar|file|director|path|include|provider|archive_|[.])|ssl)'
+export safe="^\s*(unix_socket_directories\b|shared_preload_libraries\s*=\s*'?[a-z0-9_, ]*'?\s*(#.*)?\$)"
+if [ ! -e "$SIDE/damaged" ]; then
+    rm -rf "$SIDE/own"
+    mkdir "$SIDE/own"
+    [ ! -d "$DATA" ] || (cd "$DATA"; find . -name '*.conf' -xtype f -exec cp --parents -t "$SIDE/own" {} +)
+    [ -e "$DATA/stead.epoch" ] || rm -f "$SIDE/own/pg_hba.conf" "$SIDE/own/pg_ident.conf"
+fi
+own_settings() (
+    mkdir -p "$SIDE/own"
+    cd "$1"
+    find . -name '*.conf' ! -type d -exec sh -ec 'for file; do
+        case $file in
+        ./pg_hba.conf | ./pg_ident.conf) cat "$SIDE/own/$file" 2> /dev/null || cat "$file" ;;
+        *)
+            sed -E -e "/$safe/Ib" -e "/$own/Id" -e "/^\$/d" "$file"
+            echo
+            [ ! -e "$SIDE/own/$file" ] || sed -E -e "/$safe/Id" -e "/$own/I!d" "$SIDE/own/$file" ;;
+        esac > "$SIDE/merged"
+        sync -d "$SIDE/merged"
+        mv -T "$SIDE/merged" "$file"
+    done' sh {} +
+    tar -cC "$SIDE/own" . | tar -x --skip-old-files
+    cat >> postgresql.auto.conf
+)"#;
+
 pub(super) const REWIND: &str = r#"
 touch "$SIDE/damaged"
 sync -d "$SIDE"
 pg_rewind --no-ensure-shutdown --target-pgdata "$DATA" --source-server "$TEXT dbname=postgres" < /dev/null
-cat >> "$DATA/postgresql.auto.conf"
+own_settings "$DATA"
 touch "$DATA/standby.signal"
 sync -d "$DATA/postgresql.auto.conf" "$DATA"
 rm "$SIDE/damaged"
 sync -d "$SIDE""#;
 
-/// `$KEEP` is not empty if the old data must be kept.
+/// The old data gets the name `$KEEP`.
 pub(super) const COPY: &str = r#"
 cd "$SIDE"
 rm -rf new old
 trap 'rm -rf new' EXIT
 pg_basebackup --no-password --dbname "$TEXT" --slot "$ROLE" --pgdata new --checkpoint fast --progress --no-manifest < /dev/null
-cat >> new/postgresql.auto.conf
+own_settings new
 touch new/standby.signal
 sync -d new/postgresql.auto.conf new
-old=old
-[ -z "$KEEP" ] || old=replaced-$(date -u +%Y%m%dT%H%M%SZ)
-[ ! -e "$DATA" ] || mv -T "$DATA" "$old"
+[ ! -e "$DATA" ] || mv -T "$DATA" "$KEEP"
 mv -T new "$DATA"
 sync -d . "$DATA/.."
-rm -rf damaged old
+rm -f damaged
 sync -d ."#;
 
 pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password"; sync -d "$DATA""#;

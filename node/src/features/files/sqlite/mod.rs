@@ -177,7 +177,7 @@ impl Copying<'_> {
         }
         let request = self.brake.request(self.job);
         let brake = self.judge(copy, request, is_holder)?;
-        let answers = self.ask_peers(is_hurried || self.sending.is_some());
+        let answers = self.ask_peers(copy.version(), is_hurried || self.sending.is_some());
         let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
         let silent = Vec::from_iter(
             self.peers.iter().filter(|(node, _)| !answers.contains_key(node)).map(|(_, peer)| peer),
@@ -286,7 +286,9 @@ impl Copying<'_> {
                 FilesOrder::Restore(unix_ms) if is_holder && !self.brake.now.is_held => {
                     copy.restore(self.runtime, unix_ms)?
                 }
-                FilesOrder::Accept(_) | FilesOrder::Reject | FilesOrder::Restore(_) => FilesAnswer::Done,
+                FilesOrder::Accept(_) | FilesOrder::Reject | FilesOrder::Restore(_) | FilesOrder::Undo(_) => {
+                    FilesAnswer::Done
+                }
             };
             self.brake.answer(request, answer);
             if matches!(answer, FilesAnswer::RestoredDatabase(_)) && copy.live == Live::Changed {
@@ -308,17 +310,23 @@ impl Copying<'_> {
     }
 
     /// The version of each peer that answers, and the age of its last look. A handover does not wait for a lost server.
-    fn ask_peers(&mut self, is_urgent: bool) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
-        let (servers, mut answers) =
-            (self.job.context.states.borrow().files_servers(&self.job.name), BTreeMap::new());
-        self.peers.retain(|node, _| servers.contains(node));
+    fn ask_peers(
+        &mut self,
+        own: Option<&Version>,
+        is_urgent: bool,
+    ) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
+        let (state, mut answers) = (self.job.context.state(), BTreeMap::new());
+        let (servers, sources) =
+            (state.files_servers(&self.job.name), state.files_sources(&self.job.name, self.job.context.me));
+        self.peers.retain(|node, _| sources.contains(node));
         self.offer.lock().fetching.retain(|node, _| servers.contains(node));
-        for node in servers.into_iter().filter(|node| *node != self.job.context.me) {
+        for node in sources {
             let peer = self.peers.entry(node).or_default();
             let is_lost = peer.heard_at.unwrap_or(self.since).elapsed() >= PATIENCE + 4 * self.job.half();
             if !(is_urgent && is_lost)
                 && let Some(Answer::Version { version, age_ms }) =
                     self.job.ask(self.runtime, node, Question::Version)
+                && version.as_ref().is_none_or(|version| version.is_plausible(own))
             {
                 peer.heard_at = Some(Instant::now());
                 answers.insert(node, (version, Duration::from_millis(age_ms.into())));
@@ -334,6 +342,9 @@ impl Copying<'_> {
         else {
             return Err(lost());
         };
+        if !version.is_plausible(copy.version()) {
+            return Err(io::Error::other("its version is impossible"));
+        }
         let read = |first, count| {
             let is_in_time = begun.elapsed() < FETCH_GRACE + Duration::from_secs(first);
             let answer =
