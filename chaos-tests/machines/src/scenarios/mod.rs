@@ -3,6 +3,7 @@
 mod data;
 mod domains;
 mod everyday;
+mod hostile;
 mod jobs;
 mod mistakes;
 mod outages;
@@ -167,6 +168,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "Pings to a monitor stop with the site, and the last server calls for help",
         WITH_SHOP,
         outages::raise_alarms,
+    ),
+    on_trixie(
+        "hostile",
+        "An intruder has root on the standby, the leader and the holder",
+        WITH_SHOP,
+        hostile::play,
+    ),
+    on_trixie(
+        "quarantined-mariadb",
+        "A quarantine takes the rights of MariaDB's copy, and gives them back",
+        WITH_WORDPRESS,
+        hostile::play_with_mariadb,
     ),
     on_trixie("tunnel", "Only the holder runs the connector of a tunnel", WITH_SHOP, tunnel::play),
     on_trixie("domains", "Two sites in two zones move together", WITH_SHOP, domains::play),

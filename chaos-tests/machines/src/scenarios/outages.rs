@@ -112,10 +112,15 @@ fn reported_downtime(laptop: &Laptop) -> anyhow::Result<Duration> {
     ms.map(Duration::from_millis).context("the report has no downtime")
 }
 
+/// On port 8000, into the file `requests`.
+pub(super) fn listen_for_notifications(laptop: &Laptop) -> anyhow::Result<()> {
+    laptop.shell.write("receiver.pl", RECEIVER)?;
+    laptop.shell.run("perl -c receiver.pl; systemd-run perl /root/receiver.pl").map(drop)
+}
+
 pub(super) fn raise_alarms(world: &mut World) -> anyhow::Result<()> {
     let (laptop, _visitor) = SHOP.boot(world)?;
-    laptop.shell.write("receiver.pl", RECEIVER)?;
-    laptop.shell.run("perl -c receiver.pl; systemd-run perl /root/receiver.pl")?;
+    listen_for_notifications(&laptop)?;
     laptop.write_site()?;
     laptop.extend_site(NOTIFY)?;
     laptop.enter(DEPLOY)?;

@@ -34,13 +34,39 @@ pub(super) fn replace_server(world: &mut World) -> anyhow::Result<()> {
     SHOP.add_server(world, &laptop, "web2")?.run(SHOP.use_relay)?;
     guide.type_next_block(&laptop)?;
     laptop.wait_for("{ stead status || true; } | grep -E '^ *web2 .* up '")?;
-    guide.type_next_block(&laptop)?;
+    for line in guide.next_block()? {
+        let screen = laptop.try_to_enter(&line)?;
+        ensure!(screen.exit_code == Some(0) || screen.text.contains("nothing to do"), "`{line}` has failed");
+    }
     wait_until_protected(&laptop)?;
     visitor.check_undisturbed("while web2 was replaced", "web1")?;
     guide.type_next_block(&laptop)?;
     guide.close()?;
 
+    replace_token_server(world, &laptop)?;
+    visitor.wait_until_served()?;
+    visitor.report("while tiny was replaced");
     check_failover(world, &laptop, &mut visitor, &photo)
+}
+
+/// The same guide for the witness.
+fn replace_token_server(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
+    println!("tiny loses power for good");
+    world.machine("tiny")?.lose_power()?;
+    let mut guide = Guide::open(PAGE, "Replace a dead server")?;
+    let mut type_next_block = || {
+        guide.next_block()?.iter().try_for_each(|line| {
+            laptop
+                .enter(&line.replace("invite web2", "invite web2 --role witness").replace("web2", "tiny"))
+                .map(drop)
+        })
+    };
+    type_next_block()?;
+    world.add("tiny", &SERVER)?;
+    type_next_block()?;
+    laptop.wait_for("{ stead status || true; } | grep -E '^ *tiny .* up '")?;
+    laptop.enter("stead apply site.toml")?;
+    wait_until_protected(laptop)
 }
 
 pub(super) fn lose_all_servers(world: &mut World) -> anyhow::Result<()> {
