@@ -22,7 +22,7 @@ pub mod transport;
 pub mod vip;
 
 // Each module has a short path, whichever folder it is in.
-pub use companion::helper::run as run_helper;
+pub use agent::helpers::run as run_helper;
 pub use features::absence::disks::FILE as DISKS_FILE;
 pub use features::secret_files::PART as MISSING_FILE_PART;
 use kernel::{instance_lock, nfnetlink, nft, sock_diag};

@@ -19,6 +19,7 @@ mod error;
 mod event_loop;
 mod events;
 mod flood;
+pub(crate) mod helpers;
 mod host_shutdown;
 #[cfg(feature = "hostile")]
 pub mod hostile;

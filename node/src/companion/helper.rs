@@ -57,11 +57,8 @@ pub(crate) fn is_enabled() -> bool {
     HOME.get().is_some()
 }
 
-/// Runs the helper of this name until its agent ends.
-///
-/// # Errors
-/// If it cannot give up root.
-pub fn run(name: &str) -> io::Result<()> {
+/// Makes this process the helper of this name. Returns its kind, its listening socket and its connection to the agent.
+pub(crate) fn enter(name: &str) -> io::Result<(Kind, OwnedFd, UnixStream)> {
     let kind = [Kind::Pages, Kind::Checks, Kind::Providers].into_iter().find(|kind| kind.name() == name);
     let kind = kind.ok_or_else(|| io::Error::other("only the agent starts a helper"))?;
     let (listener, mut control) = (
@@ -74,12 +71,7 @@ pub fn run(name: &str) -> io::Result<()> {
     let enter = if kind == Kind::Providers { sandbox::give_up_root } else { sandbox::enter };
     let entered = enter(&title, kind.user(), nothing);
     write(&mut control, &entered.as_ref().err().map(ToString::to_string))?;
-    entered?;
-    match kind {
-        Kind::Pages => crate::holding::run_helper(listener.into(), control),
-        Kind::Checks => answer_all(listener.into(), control, crate::outside::answer_in_helper),
-        Kind::Providers => answer_all(listener.into(), control, crate::providers::exchange::answer_in_helper),
-    }
+    entered.map(|()| (kind, listener, control))
 }
 
 impl Kind {
@@ -159,7 +151,7 @@ impl Service {
 }
 
 /// Answers each connection on a thread of its own, until the agent has ended.
-fn answer_all<R: DeserializeOwned + 'static, A: Serialize + 'static>(
+pub(crate) fn answer_all<R: DeserializeOwned + 'static, A: Serialize + 'static>(
     listener: UnixListener,
     mut control: UnixStream,
     answer: fn(R) -> A,

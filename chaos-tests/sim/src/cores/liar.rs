@@ -10,7 +10,7 @@
 //! in docs/security.md.
 
 use super::features::has_domain;
-use super::lies::falsified;
+use super::lies::{Liar, falsified};
 use super::world::World;
 use crate::mesh::fixtures::{self, key, operator, www};
 use crate::mesh::swarm::{Fault, HostFault, Shape, Stop};
@@ -42,17 +42,6 @@ const FAULTS: [Fault; 6] = [
 ];
 /// How long it keeps to one lie.
 const SPELL_NS: u64 = 8_000 * MS;
-
-#[derive(Debug)]
-pub(super) struct Liar {
-    pub(super) node: NodeId,
-    /// `None` while it only withholds its entries.
-    seed: Option<u64>,
-    /// The link to its last falsified report.
-    previous: Option<[u8; 32]>,
-    /// Whether it has ever had a majority's lease.
-    has_held: bool,
-}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Lie {

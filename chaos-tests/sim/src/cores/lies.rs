@@ -4,10 +4,22 @@ use crate::rng::Rng;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use stead_proto::codec;
+use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 
 /// Tries, because most changes do not fit their type.
 const ATTEMPTS: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Liar {
+    pub(super) node: NodeId,
+    /// `None` while it only withholds its entries.
+    pub(super) seed: Option<u64>,
+    /// The link to its last falsified report.
+    pub(super) previous: Option<[u8; 32]>,
+    /// Whether it has ever had a majority's lease.
+    pub(super) has_held: bool,
+}
 
 /// The same `seed` tells the same lie about similar values. `None` if no change fits.
 pub(super) fn falsified<T: Serialize + DeserializeOwned>(value: &T, seed: u64) -> Option<T> {

@@ -47,7 +47,7 @@ pub struct World {
     /// Nodes that are or were compromised. Never more than the mesh tolerates.
     pub liars: BTreeSet<NodeId>,
     /// The one that falsifies what it sends.
-    pub(super) liar: Option<super::liar::Liar>,
+    pub(super) liar: Option<super::lies::Liar>,
     pub checker: Checker,
     /// Whether a restart prolongs the leases, instead of handing them over.
     pub(super) restarts_keep_leases: bool,

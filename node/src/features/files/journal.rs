@@ -16,7 +16,7 @@ use stead_proto::features::files::history::KEEP_EVERY_MS;
 use stead_proto::features::files::undo::{Receipt, Runs, Undo};
 use stead_proto::id::NodeId;
 
-use super::trash::{Trash, day};
+use super::trash::{Trash, day, name_of};
 use crate::base::replace;
 
 const NAME: &str = ".stead-journal";
@@ -120,10 +120,6 @@ pub(super) fn runs(trash: &Trash, undo: Undo) -> Runs<std::path::PathBuf> {
         runs.add(path, Receipt { from: line.from, unix_ms: line.unix_ms, before, after, kept });
     }
     runs
-}
-
-pub(super) fn name_of(hash: [u8; 32]) -> String {
-    Base64UrlUnpadded::encode_string(&hash)
 }
 
 fn is_recent(line: &Line, now_unix_ms: u64) -> bool {

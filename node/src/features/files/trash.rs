@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use base64ct::{Base64UrlUnpadded, Encoding as _};
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::history::{KEPT_MS, KEPT_MS_MIN};
 use stead_proto::limits::FREE_BYTES_MIN;
@@ -32,7 +33,7 @@ impl Trash {
 
     /// Where a later version is kept for an undo, while [`Self::has_spare_room`].
     pub(super) fn later_place(&self, unix_ms: u64, hash: [u8; 32]) -> PathBuf {
-        self.0.join(day(unix_ms)).join(LATER).join(super::journal::name_of(hash))
+        self.0.join(day(unix_ms)).join(LATER).join(name_of(hash))
     }
 
     pub(super) fn has_spare_room(&self) -> bool {
@@ -117,4 +118,8 @@ pub(super) fn make_directory(path: &Path) -> io::Result<()> {
 pub(super) fn day(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     time.unwrap_or_default().strftime("%Y-%m-%d").to_string()
+}
+
+pub(super) fn name_of(hash: [u8; 32]) -> String {
+    Base64UrlUnpadded::encode_string(&hash)
 }
