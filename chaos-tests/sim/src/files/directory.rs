@@ -114,12 +114,13 @@ impl World {
             || server.index.iter().filter(|(_, entry)| entry.content.is_some()).map(|(name, _)| *name);
         let (lost, was_held): (BTreeSet<u64>, _) =
             (known().filter(|name| !server.disk.contains_key(name)).collect(), server.is_held);
-        let losses = if decision == Decision::Accept || self.defect == Some(Defect::NoBrake) {
+        let is_off = decision == Decision::Accept || self.defect == Some(Defect::NoBrake);
+        let losses = if is_off {
             Losses::PassOn
         } else {
             Losses::judge(count(lost.len()), count(server.lost.len()), count(known().count()), was_held)
         };
-        self.servers[at].lost.clone_from(&lost);
+        let before = std::mem::replace(&mut self.servers[at].lost, lost.clone());
         if losses == Losses::PassOn {
             // A mistake with few files counts as an ordinary deletion. They reach the other servers' trash.
             let rest = lost
@@ -127,7 +128,8 @@ impl World {
                 .filter(|_| lost.len() < FEW)
                 .filter_map(|name| number(&self.servers[at].index[name]));
             rest.for_each(|old| _ = self.wanted.remove(&old));
-            lost.into_iter().for_each(|name| self.refresh(at, name));
+            let confirmed = lost.into_iter().filter(|name| is_off || before.contains(name));
+            confirmed.for_each(|name| self.refresh(at, name));
         }
         self.servers[at].is_held = losses == Losses::Hold;
         losses == Losses::Hold && !was_held

@@ -323,7 +323,9 @@ impl Replica {
         }
         let losses = self.judge(&lost, braking);
         if losses == Losses::PassOn {
-            for path in std::mem::take(&mut lost).into_keys() {
+            let is_confirmed =
+                |path: &FilePath| braking == Braking::Off || self.inner().lost.contains_key(path);
+            for (path, _) in Vec::from_iter(lost.extract_if(.., |path, _| is_confirmed(path))) {
                 if let Err(error) = self.refresh(tree, &path) {
                     scan.failure = scan.failure.or(Some(format!("{path}: {}", explain(&error))));
                 }

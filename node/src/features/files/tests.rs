@@ -211,6 +211,17 @@ fn a_mistake_with_many_files_is_held_until_it_is_rejected() {
 }
 
 #[test]
+fn no_file_of_a_mass_deletion_is_passed_on_although_a_scan_sees_only_the_first_few() {
+    let mut all = with_photos();
+    let photos = all[0].files();
+    (0..3).for_each(|number| fs::remove_file(all[1].path(&format!("2027/{number}"))).unwrap());
+    all[1].scan();
+    fs::remove_dir_all(all[1].path("2027")).unwrap();
+    settle(&mut all);
+    assert_eq!(all[0].files(), photos);
+}
+
+#[test]
 fn an_accepted_deletion_is_passed_on_and_can_be_restored() {
     let mut all = with_photos();
     let (photos, before) = (all[0].files(), crate::base::clock::unix_ms() - 1_000);

@@ -67,6 +67,7 @@ impl FilesRequest {
 /// What a scan does about files that are gone, or were replaced by older ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Losses {
+    /// Pass on those that the last scan has found too. The others may be the first of a mass deletion.
     PassOn,
     /// They are still growing in number, so the next scan decides.
     Wait,
