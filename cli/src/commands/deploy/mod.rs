@@ -223,7 +223,7 @@ impl Deployment<'_> {
         let (args, path) = (self.args, self.args.site.clone().unwrap_or_default());
         let mut prepared = Preparation::default();
         let file = match file {
-            Some(file) => Some(tokens::choose(file, &path, &self.servers, mesh.state()).await),
+            Some(file) => Some(tokens::choose(file, &path, &self.servers, mesh.state()).await?),
             None => None,
         };
         match (file, mesh.state()) {

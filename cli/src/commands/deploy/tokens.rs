@@ -2,6 +2,7 @@
 
 use super::server::Server;
 use crate::commands::shared::servers::secrets::read_local;
+use crate::exit::Failure;
 use crate::output::note;
 use crate::site_file::SiteFile;
 use std::collections::BTreeMap;
@@ -16,10 +17,14 @@ pub(super) async fn choose(
     path: &Path,
     servers: &[Server],
     state: Option<&State>,
-) -> SiteFile {
-    if let Some(state) = state.filter(|state| !state.site.endpoints.is_empty()) {
-        return file.or_with_tokens(state.site.tokens.as_deref()).unwrap_or(file);
+) -> Result<SiteFile, Failure> {
+    match state.filter(|state| state.site.tokens.is_some() || !state.site.endpoints.is_empty()) {
+        Some(state) => file.or_with_tokens(state.site.tokens.as_deref()).map_err(Failure::Problems),
+        None => Ok(for_new_mesh(file, path, servers).await),
     }
+}
+
+async fn for_new_mesh(file: SiteFile, path: &Path, servers: &[Server]) -> SiteFile {
     let paths = file.site.token_files();
     let can_deliver = !paths.is_empty() && paths.iter().all(|token| read_local(token, Some(path)).is_ok());
     let Some(witness) = servers.iter().find(|server| !server.target.role.serves() && can_deliver) else {
