@@ -75,12 +75,15 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
 /// Fails if another user could put a link into a directory above `path`, and so have this process write elsewhere.
 pub(crate) fn ensure_own_parents(path: &Path) -> io::Result<()> {
     let me = rustix::process::geteuid().as_raw();
-    let is_own = |file: Metadata| {
-        [0, me].contains(&file.uid()) && (file.is_symlink() || file.mode() & 0o1002 != 0o002)
-    };
     let real = path.ancestors().skip(1).find_map(|above| above.canonicalize().ok()).unwrap_or_default();
+    // In a sticky directory such as /tmp, others cannot replace an entry, but they can make one that is missing.
+    let is_own = |above: &Path, file: Metadata| {
+        let next = path.ancestors().chain(real.ancestors()).find(|below| below.parent() == Some(above));
+        let is_taken = file.mode() & 0o1000 != 0 && next.is_some_and(|next| next != path && next.exists());
+        [0, me].contains(&file.uid()) && (file.is_symlink() || file.mode() & 0o002 == 0 || is_taken)
+    };
     let mut parents = path.ancestors().skip(1).chain(real.ancestors());
-    match parents.find(|above| above.symlink_metadata().is_ok_and(|file| !is_own(file))) {
+    match parents.find(|above| above.symlink_metadata().is_ok_and(|file| !is_own(above, file))) {
         Some(above) => Err(io::Error::other(format!(
             "not only root can write to {}. Give it to root, or choose another path",
             above.display()
@@ -117,5 +120,10 @@ mod tests {
         assert!(paths.iter().all(|path| ensure_own_parents(path).is_ok()));
         std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o777)).unwrap();
         assert!(paths.iter().all(|path| ensure_own_parents(path).is_err()));
+        std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o1777)).unwrap();
+        assert!(ensure_own_parents(&open.join("own/files")).is_ok());
+        assert!(
+            ["files", "own", "new/files"].iter().all(|path| ensure_own_parents(&open.join(path)).is_err())
+        );
     }
 }
