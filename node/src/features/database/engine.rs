@@ -66,7 +66,7 @@ impl Installed {
             ));
         }
         let is_off = local.server.position().is_none();
-        // The advice of each engine has these words.
+        // Each engine's query names that setting first, so that no other one hides it, and with these words.
         local.needs_no_password =
             local.unsafe_setting.as_ref().is_some_and(|advice| advice.contains("will connect from"));
         Local { is_being_upgraded: is_off && packages::is_busy(&Root::of_this_server()), ..local }

@@ -214,6 +214,12 @@ impl Databases {
             Ok(activity) => activity,
             Err(why) => return Some(format!("cannot relay database sessions: {why}")),
         };
+        let mut targets = self.copies.values().filter_map(|copy| copy.target.as_ref());
+        if !self.relay.is_current() && targets.any(|(_, target)| !target.access.quarantined.is_empty()) {
+            return Some(
+                "has a relay of an earlier release, which ignores a quarantine. Restart the application, so that the relay is replaced".into(),
+            );
+        }
         let peers = self.shared.peers.borrow();
         let unreached = peers.iter().filter(|(node, peer)| {
             peer.seen.is_some() && !state.databases.is_empty() && !activity.connected.contains(node)

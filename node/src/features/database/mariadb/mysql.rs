@@ -105,6 +105,9 @@ where channel_name = ''\G
 do 0";
 
 const UNSAFE_SETTING: &str = r"
+select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1') as advice
+  from mysql.user where plugin like '%password' and authentication_string = '' and account_locked = 'N'
+    and ('localhost' like host or '127.0.0.1' like host) limit 1\G
 select 'add 127.0.0.1 to bind-address' as advice
   from dual where @@skip_networking or @@bind_address not regexp '^::$|localhost|127[.]0[.]0[.]1|0[.]0[.]0[.]0|[*]' limit 1\G
 select 'events do not follow the primary; drop them, and use cron' as advice from information_schema.events limit 1\G
@@ -112,9 +115,6 @@ select 'set sync_binlog and innodb_flush_log_at_trx_commit to 1' as advice
   from dual where @@report_host = 'stead' and (@@sync_binlog <> 1 or @@innodb_flush_log_at_trx_commit <> 1)\G
 select concat('run: reset persist ', variable_name) as advice from performance_schema.persisted_variables
   where variable_name regexp 'read_only|server_id|gtid|log_bin|^rpl_|^replica_|^skip_' limit 1\G
-select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1') as advice
-  from mysql.user where plugin like '%password' and authentication_string = '' and account_locked = 'N'
-    and ('localhost' like host or '127.0.0.1' like host) limit 1\G
 select concat('only InnoDB survives a crash; run: alter table `', table_schema, '`.`', table_name, '` engine = InnoDB') as advice
   from information_schema.tables
   where table_schema not in ('mysql', 'sys', 'information_schema', 'performance_schema') and table_type <> 'VIEW' and engine <> 'InnoDB' limit 1\G

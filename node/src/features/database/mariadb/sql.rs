@@ -85,15 +85,15 @@ do 0";
 
 const UNSAFE_SETTING: &str = r"
 select advice from (
-  select 'add 127.0.0.1 to bind-address' as advice
+  select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1') as advice
+    from mysql.user where plugin in ('', 'mysql_native_password') and authentication_string = '' and is_role = 'N' and user <> 'mariadb.sys'
+      and ('localhost' like host or '127.0.0.1' like host)
+  union all select 'add 127.0.0.1 to bind-address'
     from dual where @@skip_networking or coalesce(@@bind_address, '') not regexp '^$|^::$|localhost|127[.]0[.]0[.]1|0[.]0[.]0[.]0|[*]'
   union all select 'events would run on the copy too; turn event_scheduler off, and use cron' from dual where @@event_scheduler = 'ON'
   union all select 'turn wsrep_on off' from information_schema.global_variables where variable_name = 'wsrep_on' and variable_value = 'ON'
   union all select 'set sync_binlog and innodb_flush_log_at_trx_commit to 1'
     from dual where @@report_host = 'stead' and (@@sync_binlog <> 1 or @@innodb_flush_log_at_trx_commit = 0 or @@innodb_flush_log_at_trx_commit = 2)
-  union all select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1')
-    from mysql.user where plugin in ('', 'mysql_native_password') and authentication_string = '' and is_role = 'N' and user <> 'mariadb.sys'
-      and ('localhost' like host or '127.0.0.1' like host)
   union all select concat('only InnoDB survives a crash; run: alter table `', table_schema, '`.`', table_name, '` engine = InnoDB')
     from information_schema.tables
     where table_schema not in ('mysql', 'sys', 'information_schema', 'performance_schema') and table_type <> 'VIEW' and engine <> 'InnoDB'

@@ -40,6 +40,9 @@ pub(super) const LOOK: &str = "execute look";
 /// The first setting that breaks a guarantee, if any.
 pub(super) const UNSAFE_SETTING: &str = "
 select advice from (values
+  (exists (select from pg_hba_file_rules where type like 'host%' and auth_method in ('trust', 'ident') and
+    case when netmask ~ '^[0-9.]+$' then inet '127.0.0.1' & netmask::inet = address::inet & netmask::inet else netmask is null end),
+    'pg_hba.conf trusts 127.0.0.1, where the other servers will connect from; use scram-sha-256'),
   (current_setting('fsync') = 'off', 'set fsync = on'),
   (current_setting('full_page_writes') = 'off', 'set full_page_writes = on'),
   (current_setting('hot_standby') = 'off', 'set hot_standby = on'),
@@ -50,10 +53,7 @@ select advice from (values
     'set synchronous_commit = on'),
   (exists (select from pg_db_role_setting, unnest(setconfig) s where s ~* '^synchronous_commit=(off|false|no|0|local|remote_write)$'),
     'a role or a database turns synchronous_commit off; `\\drds` in psql shows which'),
-  (exists (select from pg_tablespace where spcname !~ '^pg_'), 'tablespaces cannot be copied; move their tables to pg_default'),
-  (exists (select from pg_hba_file_rules where type like 'host%' and auth_method in ('trust', 'ident') and
-    case when netmask ~ '^[0-9.]+$' then inet '127.0.0.1' & netmask::inet = address::inet & netmask::inet else netmask is null end),
-    'pg_hba.conf trusts 127.0.0.1, where the other servers will connect from; use scram-sha-256')
+  (exists (select from pg_tablespace where spcname !~ '^pg_'), 'tablespaces cannot be copied; move their tables to pg_default')
 ) checks (fails, advice) where fails limit 1";
 
 /// For `Bypass::sample`. Administrators, copies and monitoring have reasons to connect directly.
