@@ -18,6 +18,7 @@ use crate::vip::own_addresses;
 
 /// Hetzner's Robot allows few requests.
 const SURVEY_EVERY: Span = Span::from_ms(900_000);
+const SURVEY_AGAIN_AFTER: Span = Span::from_ms(60_000);
 
 pub(crate) struct FloatingIpRouter {
     floating: FloatingIp,
@@ -72,12 +73,10 @@ impl FloatingIpRouter {
         let next = match self.surveyed.take() {
             None => (now, Ok(())),
             Some((due, result)) if now < due => (due, result),
-            Some(_) => {
-                let result = self.survey(context).or_else(|failure| {
-                    if matches!(failure, Failure::Refused(_)) { Err(failure) } else { Ok(()) }
-                });
-                (now.after(SURVEY_EVERY), result)
-            }
+            Some(_) => match self.survey(context) {
+                result @ (Ok(()) | Err(Failure::Refused(_))) => (now.after(SURVEY_EVERY), result),
+                unanswered => (now.after(SURVEY_AGAIN_AFTER), unanswered),
+            },
         };
         self.surveyed.insert(next).1.clone()
     }
@@ -112,9 +111,11 @@ impl Router for FloatingIpRouter {
                 if held.destination.is_some()
                     && let Err(failure) = self.survey_if_due(context)
                 {
-                    return Outcome::Blocked(format!(
-                        "{failure}. The site stays here, but could not move now"
-                    ));
+                    return if matches!(failure, Failure::Refused(_)) {
+                        Outcome::Blocked(format!("{failure}. The site stays here, but could not move now"))
+                    } else {
+                        Outcome::Unchecked(failure)
+                    };
                 }
                 let (since_unix_ms, took_ms) = (clock::unix_ms(), held.held_for().as_ms());
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
