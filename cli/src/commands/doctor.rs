@@ -192,7 +192,7 @@ fn diagnose(
     };
     let todo: Vec<String> = todo.into_iter().map(line).collect();
     let mut notes = crate::features::jobs::view::on_several_servers(agreement, inspections);
-    notes.extend(view::tokens::advice(agreement));
+    notes.extend(view::tokens::advice(agreement).iter().map(|(risk, fix)| format!("{risk} {fix}")));
     Some(Doctor { sound: todo.is_empty(), nodes, todo, notes })
 }
 

@@ -81,6 +81,9 @@ struct Database {
     restore: Option<String>,
     /// The time of the state that this restores, at the latest.
     unix_ms: Option<u64>,
+    /// Whether stead has looked for that state. For SQLite, only the command does so.
+    #[serde(rename = "checked")]
+    is_checked: bool,
 }
 
 impl Document for Changes {
@@ -159,10 +162,12 @@ async fn survey(session: &Session, answers: &Answers, state: &State, undo: Undo)
     for (name, spec) in &state.site.files {
         if spec.writer().is_some() {
             let restore = format!("stead files restore {name} --at '{}'", date(undo.since_unix_ms));
+            let unix_ms = Some(undo.since_unix_ms);
             databases.push(Database {
                 name: name.clone(),
                 restore: Some(restore),
-                unix_ms: Some(undo.since_unix_ms),
+                unix_ms,
+                is_checked: false,
             });
             continue;
         }
@@ -201,7 +206,7 @@ async fn survey(session: &Session, answers: &Answers, state: &State, undo: Undo)
             }
         }
         let (unix_ms, restore) = states.into_iter().max().unzip();
-        databases.push(Database { name: name.clone(), restore, unix_ms });
+        databases.push(Database { name: name.clone(), restore, unix_ms, is_checked: true });
     }
     let unasked = silent
         .iter()
@@ -254,11 +259,16 @@ impl Changes {
                 lines.push("  Superseded files were changed again elsewhere, and irreversible ones have no earlier copy here. Both stay.".into());
             }
         }
-        lines.extend(self.databases.iter().map(|Database { name, restore, unix_ms }| {
+        lines.extend(self.databases.iter().map(|Database { name, restore, unix_ms, is_checked }| {
             match restore.as_ref().zip(*unix_ms) {
                 Some((restore, unix_ms)) => format!(
-                    "\n{name} is a database, and is not changed. For its state of {}:\n  {restore}",
-                    date(unix_ms)
+                    "\n{name} is a database, and is not changed. For its state of {}{}:\n  {restore}",
+                    date(unix_ms),
+                    if *is_checked {
+                        ""
+                    } else {
+                        ", if the holder's history reaches back so far (not checked)"
+                    }
                 ),
                 None => format!(
                     "\n{name} is a database, and is not changed. No backup from before that time was found."

@@ -189,7 +189,7 @@ pub enum Obstacle {
     Stranger(IpAddr),
     /// They were corrected several times.
     #[error(
-        "somebody keeps changing the name to {0}, and stead keeps changing it back. If that is no program of yours, replace the token. \
+        "somebody keeps changing the name to {0}, and stead keeps changing it back. Stop your own DNS updater if you have one; otherwise replace the token. \
          To give up the name, remove the endpoint from the site"
     )]
     Contested(String),

@@ -39,11 +39,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |advice: &String| {
-        let (text, fix) = advice.split_once(". ")?;
-        Some(Finding::advice("tokens", format!("{text}."), fix))
-    };
-    view::tokens::advice(facts.agreement).iter().filter_map(finding).collect()
+    let advice = view::tokens::advice(facts.agreement).into_iter();
+    advice.map(|(risk, fix)| Finding::advice("tokens", risk, fix)).collect()
 }
 
 fn current(facts: &Facts<'_>) -> Vec<Finding> {

@@ -4,16 +4,20 @@ use crate::agreement::Agreement;
 use crate::words::list;
 use stead_proto::id::Name;
 
-/// Each sentence says what to do.
-pub(crate) fn advice(agreement: &Agreement<'_>) -> Vec<String> {
+/// Each risk, and what to do about it.
+pub(crate) fn advice(agreement: &Agreement<'_>) -> Vec<(String, String)> {
     let Some(state) = agreement.state() else { return Vec::new() };
     let (site, mut advice) = (&state.site, Vec::new());
     let witness = state.members.values().find(|member| !member.role.serves());
     if let Some(witness) = witness.filter(|_| site.tokens.is_none() && !site.token_files().is_empty()) {
-        advice.push(format!(
-            "Every web server has the tokens, so an intruder on one could take the domain. Add [tokens] with on = \"{}\" to site.toml, \
+        let risk = "Every web server has the tokens, so an intruder on one could take the domain.";
+        advice.push((
+            risk.into(),
+            format!(
+                "Add [tokens] with on = \"{}\" to site.toml, \
              and run `stead apply site.toml`. Then delete them from the web servers. See docs/security.md.",
-            witness.name
+                witness.name
+            ),
         ));
     }
     let of_providers = site.fence.iter().filter(|fence| !fence.steps.is_empty()).flat_map(|fence| &fence.by);
@@ -22,7 +26,8 @@ pub(crate) fn advice(agreement: &Agreement<'_>) -> Vec<String> {
     ) {
         let backups = Vec::from_iter(site.dumps_run_on(server).map(Name::as_str));
         if !backups.is_empty() {
-            advice.push(format!("{server} has a provider's token, and runs the dumps of {}. Name another server in `prove.on`.", list(&backups)));
+            let risk = format!("{server} has a provider's token, and runs the dumps of {}.", list(&backups));
+            advice.push((risk, "Name another server in `prove.on`.".into()));
         }
     }
     for member in state.members.values().filter(|_| site.tokens.is_some()) {
@@ -32,7 +37,8 @@ pub(crate) fn advice(agreement: &Agreement<'_>) -> Vec<String> {
         if let Some(address) =
             own.and_then(|seen| seen.public.difference(&signed).next()).filter(|_| !is_named)
         {
-            advice.push(format!("{0} has {address} in `public`, which the token server ignores. Add addresses.{0} under [tokens].", member.name));
+            let risk = format!("{} has {address} in `public`, which the token server ignores.", member.name);
+            advice.push((risk, format!("Add addresses.{} under [tokens].", member.name)));
         }
     }
     advice
