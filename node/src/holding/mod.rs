@@ -90,6 +90,8 @@ pub enum HoldingError {
     },
     #[error("cannot listen on {at}: {source}")]
     Listen { at: SocketAddr, source: io::Error },
+    #[error("the kernel did not load its program in time")]
+    Slow,
     #[error("cannot start its server: {0}")]
     Start(io::Error),
     #[error("cannot open /proc/thread-self/ns/net: {0}: mount /proc for the agent")]
@@ -224,11 +226,9 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result
         let steering = Steering::attach(address, &actions, &listener, &namespace)?;
         Ok::<_, KernelError>((steering, listener))
     });
-    Ok(match timeout(STEER_TIME_MAX, loading).await {
-        Ok(Ok(steered)) => steered,
-        Ok(Err(crash)) => Err(KernelError::Io(crash.into())),
-        Err(_) => Err(KernelError::Slow),
-    })
+    // A busy kernel is no reason to bind: the application could not start on its ports any more.
+    let loaded = timeout(STEER_TIME_MAX, loading).await.map_err(|_| HoldingError::Slow)?;
+    Ok(loaded.unwrap_or_else(|crash| Err(KernelError::Io(crash.into()))))
 }
 
 fn bind(

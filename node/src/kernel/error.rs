@@ -45,8 +45,6 @@ pub enum KernelError {
     Counters(#[source] io::Error),
     #[error("cannot start the nft thread ({0})")]
     Thread(#[source] io::Error),
-    #[error("the kernel did not load the program in time")]
-    Slow,
     #[error("cannot listen on {address}: {source}")]
     Listen { address: std::net::IpAddr, source: io::Error },
     #[error("cannot add its route: {0}")]

@@ -188,6 +188,24 @@ pub(crate) fn own_addresses() -> Result<BTreeSet<IpAddr>, RtnlError> {
     Ok(own.filter(is_outside).collect())
 }
 
+/// This host's addresses on Docker's networks, at which no visitor arrives.
+pub(crate) fn docker_addresses() -> Result<BTreeSet<IpAddr>, RtnlError> {
+    let mut rtnl = Rtnl::open()?;
+    let bridges = rtnl.links()?.into_iter().filter(|link| is_docker_bridge(&link.name));
+    let bridges = BTreeSet::from_iter(bridges.map(|link| link.ifindex));
+    let messages = rtnl.addresses(AddressFamily::Unspec)?;
+    Ok(messages
+        .iter()
+        .filter(|message| bridges.contains(&message.header.index))
+        .filter_map(address_of)
+        .collect())
+}
+
+fn is_docker_bridge(name: &str) -> bool {
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    name == "docker0" || name.strip_prefix("br-").is_some_and(is_id)
+}
+
 fn address_of(message: &AddressMessage) -> Option<IpAddr> {
     let local = message.attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Local(address) => Some(*address),
@@ -208,6 +226,12 @@ fn is_ours(message: &AddressMessage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_uplink_that_is_a_bridge_is_not_taken_for_one_of_docker() {
+        assert!(["docker0", "br-3f2a9c01b7de"].into_iter().all(is_docker_bridge));
+        assert!(!["br0", "br-ext", "br-uplink-eth0x", "eth0"].into_iter().any(is_docker_bridge));
+    }
 
     #[test]
     fn a_lifetime_covers_the_lease_and_is_neither_zero_nor_for_ever() {

@@ -129,7 +129,8 @@ async fn serve_everywhere(
     keys: &TlsKeys,
 ) -> Result<Vec<HoldingPage>, Error> {
     let mut pages = Vec::new();
-    for address in arrivals(spec)? {
+    // Each page has its own helper processes, and a Compose host has a network for each project.
+    for &address in arrivals(spec)?.difference(&crate::vip::docker_addresses()?) {
         match serve_with_tls(address, &spec.ports, page, keys).await {
             Ok(page) => pages.push(page),
             Err(error) => {
