@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use stead_proto::features::database::spec::{DatabaseSpec, Installation, cluster_of_unit};
+use stead_proto::features::database::bridge::Bridged;
+use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation, cluster_of_unit};
 
 use super::ssh::{Host, RemoteError, quoted};
 
@@ -29,14 +30,17 @@ pub async fn prepare_database_port(host: &Host, spec: &DatabaseSpec) -> Result<u
     })
 }
 
-/// Starts these units as soon as the relay has closed the port. Fails unless the agent has also undone its settings.
+/// Starts these units as soon as the relay has closed the port; containers on a bridge need none. Fails unless the agent has also undone its settings.
 pub async fn take_database_port(host: &Host, spec: &DatabaseSpec) -> Result<(), RemoteError> {
     let port = spec.port;
-    let script = format!(
-        "set -eu; {}\n{UNTIL}\n\
-         is_free() {{ ! grep -q ' 0100007F:{port:04X} 00000000:0000 0A ' /proc/net/tcp; }}\n\
+    let start = format!(
+        "is_free() {{ ! grep -q ' 0100007F:{port:04X} 00000000:0000 0A ' /proc/net/tcp; }}\n\
          systemctl is-active --quiet database-port-{port}.socket || until_it is_free\n\
-         systemctl start database-port-{port}.socket\n\
+         systemctl start database-port-{port}.socket"
+    );
+    let start = if spec.installation.bridged().is_some() { "" } else { &start };
+    let script = format!(
+        "set -eu; {}\n{UNTIL}\n{start}\n\
          until_it is_released || {{ echo 'the agent has not undone its settings' >&2; exit 1; }}",
         functions(&spec.installation)
     );
@@ -85,6 +89,11 @@ fn functions(installation: &Installation) -> String {
             None => mysqld("mariadb", "mariadb.conf.d/99-stead.cnf"),
         },
         Installation::Directory { data, .. } => postgres(&format!("PGDATA={} sh -c", quoted(data))),
-        Installation::Container(name) => postgres(&format!("docker exec {} sh -c", quoted(name))),
+        Installation::Bridged(bridged) if installation.engine() == Engine::MariaDb => {
+            format!("is_released() {{ [ ! -e {}/conf.d/stead.cnf ]; }}", bridged.directory())
+        }
+        Installation::Container(name) | Installation::Bridged(Bridged { container: name, .. }) => {
+            postgres(&format!("docker exec {} sh -c", quoted(name)))
+        }
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::ssh::{Host, RemoteError, quoted};
+use super::ssh::{Host, RemoteError, quoted, words};
 
 const SHORT: Duration = Duration::from_secs(30);
 /// Another run of the package manager may have to end first.
@@ -69,10 +69,6 @@ pub async fn install(host: &Host, program: &str) -> Result<(), RemoteError> {
 #[must_use]
 pub fn package_of(program: &str) -> &str {
     if program == "nft" { "nftables" } else { program }
-}
-
-fn words<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
-    Vec::from_iter(texts.into_iter().map(quoted)).join(" ")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Samples of databases: their settings, records and reports, and the frames between agent and relay.
 
+use stead_proto::features::database::bridge::{Bridged, Network, Product};
 use stead_proto::features::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec, Engine, Installation};
 use stead_proto::features::database::{
@@ -45,13 +46,21 @@ pub(crate) fn seen() -> DatabasesSeen {
     }
 }
 
+fn bridged() -> Bridged {
+    Bridged { container: "blog-db-1".into(), product: Product::MariaDb, network: Network([10, 213, 0]) }
+}
+
 pub(crate) fn add(samples: &mut Samples) {
     let installations = every!(Installation:
         Unit("postgresql@15-main".into());
         Directory { data: "/srv/pg".into(), programs: "/opt/bin".into() };
         Container("db".into());
         MySql;
+        Bridged(bridged());
     );
+    samples.add("database::Bridged", bridged(), LIMIT);
+    samples.add("database::Network", bridged().network, LIMIT);
+    samples.add_all("database::Product", every!(Product: Postgres; MariaDb; MySql;), LIMIT);
     let spec = DatabaseSpec {
         on: vec![name("b"), name("a")],
         installation: installations[0].1.clone(),
@@ -132,6 +141,7 @@ fn table() -> RelayTable {
         primary: NodeId(1),
         epoch: 252,
         target: Some(Target { port: 5432, pid: 300, access }),
+        network: None,
     };
     RelayTable { peers: [(NodeId(2), Some(contact))].into(), routes: [(6432, route)].into() }
 }

@@ -73,7 +73,7 @@ pub(crate) fn add(samples: &mut Samples) {
         LIMIT,
     );
 
-    let intake = Intake { executable: true, quota_mb: Some(300) };
+    let intake = Intake { executable: true, quota_mb: Some(300), root: true };
     let spec = FilesSpec {
         on: vec![name("a")],
         path: "/up".into(),

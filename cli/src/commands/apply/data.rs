@@ -25,6 +25,9 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
     let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
         let (first, others) = spec.on.split_first()?;
         let restart = if spec.engine() == Engine::MariaDb { "with one restart" } else { "without a restart" };
+        if spec.installation.bridged().is_some() {
+            return Some(format!("The database on {first} is adopted as {name}, {restart}, once its container runs with stead's override. See docs/containers.md."));
+        }
         Some(format!(
             "The database on {first} is adopted as {name}, {restart}: it gets settings and accounts for replication. It is \
              copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status` shows \

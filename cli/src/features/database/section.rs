@@ -2,6 +2,7 @@
 
 use crate::files::document::{Table, Value, ms_text};
 use crate::files::site_file::toml_text::{Lines, key, names, quoted};
+use stead_proto::features::database::bridge::{Bridged, Product};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation, MYSQL_UNIT};
 use stead_proto::id::Name;
 use stead_proto::limits::{DATABASE_PATIENCE_MS_MIN, PATIENCE_MS_MAX};
@@ -9,6 +10,7 @@ use stead_proto::site::Site;
 
 const ON_EXAMPLE: &str = "[\"a\", \"b\"]";
 const PORT_DEFAULT: u16 = 6_432;
+const NETWORK_EXAMPLE: &str = "\"10.213.0.0/24\"";
 const PATIENCE_MS_DEFAULT: u32 = 2_000;
 
 /// `None` if a key is missing or invalid. That is reported.
@@ -35,7 +37,7 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<DatabaseSpec> {
 fn installation(table: &Table<'_>) -> Option<Installation> {
     let path = |value: Value<'_>| value.text().map(|text| text.trim_end_matches('/').into());
     match (table.get("container"), table.get("unit"), table.get("directory"), table.get("programs")) {
-        (Some(name), None, None, None) => name.text().map(|name| Installation::Container(name.into())),
+        (Some(name), None, None, None) => container(table, name.text()?),
         (None, Some(unit), None, None) => unit.text().map(|unit| match unit {
             "mysql" | MYSQL_UNIT => Installation::MySql,
             _ => Installation::Unit(unit.into()),
@@ -51,6 +53,24 @@ fn installation(table: &Table<'_>) -> Option<Installation> {
     }
 }
 
+fn container(table: &Table<'_>, name: &str) -> Option<Installation> {
+    if table.get("engine").is_none() && table.get("network").is_none() {
+        return Some(Installation::Container(name.into()));
+    }
+    let product = table.require("engine", "\"postgresql\"").and_then(|value| {
+        let text = value.text()?;
+        let found = Product::ALL.into_iter().find(|product| product.as_str().eq_ignore_ascii_case(text));
+        if found.is_none() {
+            value.complain(format!("{text:?} is unknown; write \"postgresql\", \"mariadb\" or \"mysql\""));
+        }
+        found
+    });
+    let network = table
+        .require("network", NETWORK_EXAMPLE)
+        .and_then(|value| value.parse("private network of 24 bits", NETWORK_EXAMPLE));
+    Some(Installation::Bridged(Bridged { container: name.into(), product: product?, network: network? }))
+}
+
 fn alone(value: &Value<'_>) -> Option<Alone> {
     let text = value.text()?;
     let found =
@@ -64,20 +84,29 @@ fn alone(value: &Value<'_>) -> Option<Alone> {
 pub(crate) fn write(name: &Name, spec: &DatabaseSpec) -> String {
     let mut lines = Lines::under(&format!("[database.{}]", key(name)));
     lines.set("on", names(spec.on.iter()));
-    match &spec.installation {
-        Installation::Unit(unit) => lines.set("unit", quoted(unit)),
-        Installation::MySql => lines.set("unit", quoted(stead_proto::features::database::spec::MYSQL_UNIT)),
-        Installation::Container(name) => lines.set("container", quoted(name)),
-        Installation::Directory { data, programs } => {
-            lines.set("directory", quoted(data));
-            lines.set("programs", quoted(programs));
-        }
-    }
+    keys_of(&spec.installation).iter().for_each(|(key, value)| lines.set(key, value));
     lines.set("port", spec.port);
     lines.set("alone", quoted(spec.alone.as_str()));
     lines.set("patience", quoted(&ms_text(spec.patience_ms)));
     spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));
     lines.0
+}
+
+/// With their values as TOML.
+pub(crate) fn keys_of(installation: &Installation) -> Vec<(&'static str, String)> {
+    match installation {
+        Installation::Bridged(Bridged { container, product, network }) => vec![
+            ("container", quoted(container)),
+            ("engine", quoted(&product.as_str().to_lowercase())),
+            ("network", quoted(&network.to_string())),
+        ],
+        Installation::Unit(unit) => vec![("unit", quoted(unit))],
+        Installation::MySql => vec![("unit", quoted(MYSQL_UNIT))],
+        Installation::Container(container) => vec![("container", quoted(container))],
+        Installation::Directory { data, programs } => {
+            vec![("directory", quoted(data)), ("programs", quoted(programs))]
+        }
+    }
 }
 
 #[cfg(test)]
@@ -115,6 +144,27 @@ mod tests {
             SiteFile::parse("site.toml", "[database.main]\non = ['a', 'b']\nunit = 'mysql'\n").unwrap().site;
         assert!(site.databases.values().all(|database| database.installation == Installation::MySql));
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+    }
+
+    #[test]
+    fn a_container_on_a_bridge_needs_its_engine_and_a_private_network() {
+        let parse = |keys: &str| {
+            SiteFile::parse(
+                "site.toml",
+                &format!("[database.main]\non = ['a', 'b']\ncontainer = 'db'\n{keys}"),
+            )
+        };
+        let site = parse("engine = 'MySQL'\nnetwork = '10.213.0.0/24'").unwrap().site;
+        assert!(site.databases.values().all(|database| database.installation.is_mysql()));
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+        for wrong in [
+            "",
+            "network = '8.8.8.0/24'",
+            "network = '10.213.0.0/16'",
+            "network = '10.213.0.0/24'\nport = 3306",
+        ] {
+            assert!(parse(&format!("engine = 'mariadb'\n{wrong}")).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {
     let every = table.get("every").and_then(|value| value.ms(FILES_EVERY_MS, "5s"));
     let is_directory = place.as_ref().is_none_or(|(_, kind)| *kind == FilesKind::Directory);
     let intake = if is_directory { read_intake(table) } else { Intake::default() };
+    let intake =
+        Intake { root: table.get("root").and_then(|value| value.flag()).unwrap_or_default(), ..intake };
     table.finish();
     let (path, kind) = place?;
     Some(FilesSpec {
@@ -55,6 +57,7 @@ fn read_intake(table: &Table<'_>) -> Intake {
     Intake {
         executable: table.get("executable").and_then(|value| value.flag()).unwrap_or_default(),
         quota_mb,
+        root: false,
     }
 }
 
@@ -79,6 +82,9 @@ pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
     lines.set("every", quoted(&ms_text(spec.every_ms)));
     if spec.intake.executable {
         lines.set("executable", true);
+    }
+    if spec.intake.root {
+        lines.set("root", true);
     }
     if let Some(mb) = spec.intake.quota_mb {
         lines.set("quota", quoted(&format!("{mb}MB")));

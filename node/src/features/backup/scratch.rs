@@ -1,6 +1,6 @@
 //! The scratch server that a dump is restored into.
 //!
-//! **Invariant.** A dump is a program from another server. It runs in a [unit](super::unit), or else as `nobody` without a network, and
+//! **Invariant.** A dump is a program from another server. It runs in a [unit](super::unit), or else as `nobody` without a network, also in a container, and
 //! none of its processes outlives the proof.
 
 use std::fs;
@@ -8,7 +8,7 @@ use std::os::unix::fs::{DirBuilderExt as _, chown};
 use std::path::Path;
 
 use stead_proto::features::backup::spec::Proof;
-use stead_proto::features::database::spec::{Engine, Installation};
+use stead_proto::features::database::spec::Engine;
 use stead_proto::features::files::spec::FilesKind;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
@@ -83,6 +83,15 @@ const BEGIN_MYSQL: &str = r#"
 server="mysqld $own --skip-log-bin --loose-mysqlx=0 --secure-file-priv=NULL" client="mysql $client --user=root"
 $server --initialize-insecure < /dev/null > /dev/null 2>&1 || fail"#;
 
+/// Runs the script `$1` in a container named `$2`, in the directory `$3`, with the image of the container `$0`.
+const IN_IMAGE: &str = r#"
+image=$(docker container inspect --format '{{.Image}}' "$0")
+exec docker run --rm --interactive --name "$2" --network none --user "$USER_ID:$USER_ID" --cap-drop ALL --read-only --tmpfs /tmp \
+    --security-opt no-new-privileges --oom-score-adj 500 --cpu-shares 64 --log-driver none --no-healthcheck --volume "$3:/scratch" --workdir /scratch \
+    --env DATABASE --env QUERY --env SETTINGS --env LC_ALL=C --entrypoint '' "$image" sh -ec "$1""#;
+/// The extension of a file beside the directory. It tells that such a container may still run.
+const CONTAINER_MARK: &str = "container";
+
 /// Unpacks its input, and prints the number of files.
 const UNPACK: &str =
     "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
@@ -104,14 +113,37 @@ pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> 
         Some((Engine::Postgres, it)) => {
             ([RESTORE_POSTGRES, ASK_POSTGRES].concat(), programs_of(it).join("initdb"))
         }
-        Some((Engine::MariaDb, Installation::MySql)) => {
+        Some((Engine::MariaDb, it)) if it.is_mysql() => {
             ([begin, BEGIN_MYSQL, end].concat(), "/usr/sbin/mysqld".into())
         }
         Some((Engine::MariaDb, _)) => ([begin, BEGIN_MARIADB, end].concat(), "/usr/sbin/mariadbd".into()),
         None if is_directory(site, of) => (UNPACK.into(), "/bin/tar".into()),
         None => (UNPACK_SQLITE.into(), "/usr/bin/sqlite3".into()),
     };
-    Program::start(&mut command(directory, &script, &needed, &question(proof))?)
+    let mut command = match site.databases.get(of).and_then(|spec| spec.installation.bridged()) {
+        Some(bridged) => in_image_of(&bridged.container, directory, &script, &question(proof))?,
+        None => command(directory, &script, &needed, &question(proof))?,
+    };
+    Program::start(&mut command)
+}
+
+/// Like [`command`], with the programs, locales and extensions of that container's image.
+fn in_image_of(
+    container: &str,
+    directory: &Path,
+    script: &str,
+    variables: &[(&str, &str)],
+) -> Result<Command, Error> {
+    let made = fs::DirBuilder::new().mode(0o700).create(directory);
+    made.and_then(|()| chown(directory, Some(NOBODY), Some(NOBODY))).map_err(Error::at(directory))?;
+    fs::write(directory.with_extension(CONTAINER_MARK), "").map_err(Error::at(directory))?;
+    let mut command = Command::new("/bin/sh");
+    command.args(["-ec", IN_IMAGE, container, script, &unit::name_for(directory)]).arg(directory);
+    command
+        .envs(variables.iter().copied())
+        .env("SETTINGS", POSTGRES_SETTINGS)
+        .env("USER_ID", NOBODY.to_string());
+    Ok(command)
 }
 
 /// Makes `directory`, and a confined command that runs `script` there. It finds the programs beside `needed`.
@@ -171,5 +203,12 @@ fn is_directory(site: &Site, name: &Name) -> bool {
 
 pub(super) async fn remove(directory: &Path) -> Result<(), Error> {
     unit::stop(directory).await;
+    if fs::remove_file(directory.with_extension(CONTAINER_MARK)).is_ok() {
+        let mut docker = Command::new("docker");
+        // It fails if the container has ended by itself.
+        let _ = Program::start(docker.args(["rm", "--force", "--volumes", &unit::name_for(directory)]))?
+            .finish()
+            .await;
+    }
     Program::start(&mut crate::base::disk::remove_command([directory]))?.finish().await.map(drop)
 }

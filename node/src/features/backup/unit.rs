@@ -89,7 +89,7 @@ pub(super) async fn stop(directory: &Path) {
     }
 }
 
-fn name_for(directory: &Path) -> String {
+pub(super) fn name_for(directory: &Path) -> String {
     let hash = hex(&Sha256::digest(directory.as_os_str().as_encoded_bytes()));
     format!("stead-proof-{}.service", hash.get(..8).unwrap_or_default())
 }

@@ -26,7 +26,7 @@ impl Bypass {
         self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_EVERY)
     }
 
-    /// `sessions` has the words `USER:PORT` for users that may write. A session on the Unix socket has no port.
+    /// `sessions` has the words `USER:PORT` for users that may write. One without a port is known to be direct.
     pub(super) fn sample(&mut self, sessions: &str, (server, server_port): (Pid, u16)) {
         let sessions = sessions.split(',').filter_map(|word| word.rsplit_once(':'));
         let (mut owners, before) = (None, std::mem::take(&mut self.relayed));

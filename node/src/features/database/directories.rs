@@ -44,7 +44,7 @@ impl DataDirectories {
 fn usual(installation: &Installation) -> &str {
     match (installation, installation.engine()) {
         (Installation::Directory { data, .. }, _) => data,
-        (Installation::Container(_), _) => "/var/lib/docker",
+        (Installation::Container(_) | Installation::Bridged(_), _) => "/var/lib/docker",
         (Installation::Unit(_) | Installation::MySql, Engine::Postgres) => "/var/lib/postgresql",
         (Installation::Unit(_) | Installation::MySql, Engine::MariaDb) => "/var/lib/mysql",
     }

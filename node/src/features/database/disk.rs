@@ -24,8 +24,8 @@ const POLL: Duration = Duration::from_millis(10);
 /// Prints a directory's size, and whether it has the file of an unlogged table. Files come and go meanwhile, so errors
 /// mean nothing.
 const MEASURE: &str = r#"
-[ -z "$(find "$0/base" -name '*_init' -print -quit)" ] && unlogged=false || unlogged=true
-echo "[$(du -sxB1 "$0" | cut -f 1), $unlogged]""#;
+[ -z "$(find "$0/base" -name '*_init' | head -n 1)" ] && unlogged=false || unlogged=true
+echo "[$(($(du -sxk "$0" | cut -f 1) * 1024)), $unlogged]""#;
 
 /// Those with one of these names whose working directory is `data`.
 pub(super) struct Processes<'a> {

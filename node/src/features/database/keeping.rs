@@ -116,12 +116,13 @@ impl Keeping {
             } else if pause == LOOK_EVERY {
                 self.tidy(&mut installed, &state).await;
             }
+            let quarantined = state.quarantined();
             if seen.stage != Stage::Primary || action.is_some() {
                 restricted = None;
-            } else if restricted != Some(state.quarantined())
-                && installed.restrict(&state.quarantined()).await.is_ok()
+            } else if restricted.as_ref() != Some(&quarantined)
+                && installed.restrict(&quarantined).await.is_ok()
             {
-                restricted = Some(state.quarantined());
+                restricted = Some(quarantined);
             }
             if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
                 let result = self.act(&mut installed, &action, record, seen).await;

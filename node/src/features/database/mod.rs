@@ -7,6 +7,7 @@
 
 mod bypass;
 mod confirmed;
+mod container;
 mod directories;
 mod disk;
 mod drain;
@@ -182,7 +183,13 @@ impl Databases {
             let spec = state.site.databases.get(name)?;
             Some((
                 spec.port,
-                RelayRoute { engine: spec.engine(), primary: record.primary, epoch: record.epoch, target },
+                RelayRoute {
+                    engine: spec.engine(),
+                    primary: record.primary,
+                    epoch: record.epoch,
+                    target,
+                    network: spec.installation.network(),
+                },
             ))
         };
         let takes_part = state.is_server(me) && !state.is_isolated(me);
@@ -228,7 +235,14 @@ impl Databases {
         self.unreached_since = unreached.map(|(node, _)| (*node, since(node))).collect();
         if let Some(port) = activity.taken.first() {
             return Some(format!(
-                "cannot offer the database on 127.0.0.1:{port}: the port is in use. Choose another `port`"
+                "cannot offer the database on {}",
+                if state.site.databases.values().any(|spec| spec.port == *port) {
+                    format!("127.0.0.1:{port}: the port is in use. Choose another `port`")
+                } else {
+                    format!(
+                        "port {port} of its containers' network: another program listens there on all addresses"
+                    )
+                }
             ));
         }
         let (node, _) = self.unreached_since.iter().find(|(_, since)| since.elapsed() >= UNREACHED_AFTER)?;

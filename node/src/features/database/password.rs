@@ -36,13 +36,13 @@ impl Password {
 
     /// The password for this server in a database of MariaDB's family.
     pub(super) fn native_for(&self, installation: &Installation) -> Zeroizing<String> {
-        let length = if *installation == Installation::MySql { MYSQL_CHARACTERS_MAX } else { usize::MAX };
+        let length = if installation.is_mysql() { MYSQL_CHARACTERS_MAX } else { usize::MAX };
         Zeroizing::new(self.text.chars().take(length).collect())
     }
 
     /// A site has at most one database of that family.
     pub(super) fn verifier_in(&self, site: &Site) -> Verifier {
-        let mysql = site.databases.values().find(|spec| spec.installation == Installation::MySql);
+        let mysql = site.databases.values().find(|spec| spec.installation.is_mysql());
         let verifier = self.verifier();
         mysql.map_or(verifier, |spec| Verifier {
             native: native(&self.native_for(&spec.installation)),

@@ -21,11 +21,11 @@ set -- $(ls -dr previous-*Z)
 newest=$1
 for old; do
     shift
-    spare=$(($(df --output=avail -k . | tail -n 1) - $(du -sxk "$old" | cut -f 1) - 1048576))
+    spare=$(($(df -Pk . | tail -n 1 | tr -s ' ' | cut -d ' ' -f 4) - $(du -sxk "$old" | cut -f 1) - 1048576))
     if [ "$old" \< "$TEXT" ] || [ $spare -lt 0 ] || { [ "$old" != "$newest" ] && [ $# != 0 ]; }; then
-        rm -rf --one-file-system "$old"
+        find "$old" -xdev -depth -delete
     else
-        rmdir --ignore-fail-on-non-empty "$old"
+        rmdir "$old" 2> /dev/null || true
     fi
 done"#;
 

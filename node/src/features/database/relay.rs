@@ -14,14 +14,15 @@ use quinn::{RecvStream, SendStream};
 use rustix::thread::CapabilitySet;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
+use stead_proto::features::database::bridge::Network;
 use stead_proto::features::database::relay::{
-    Client, FIRST_PACKET_BYTES_MAX, MARIADB_COPIES_ADDRESS, RelayActivity, RelayRoute, RelayTable, Target,
+    Client, FIRST_PACKET_BYTES_MAX, Listener, RelayActivity, RelayRoute, RelayTable, Target,
 };
 use stead_proto::features::database::spec::Engine;
 use stead_proto::id::NodeId;
@@ -48,7 +49,7 @@ pub(super) struct Relay {
     me: NodeId,
     links: Links,
     table: watch::Sender<RelayTable>,
-    listeners: RefCell<BTreeMap<SocketAddrV4, AbortHandle>>,
+    listeners: RefCell<BTreeMap<Listener, AbortHandle>>,
     /// Each session holds a reference to the first, and an application's also to the second.
     counts: [Rc<()>; 2],
 }
@@ -107,7 +108,7 @@ impl Companion for Relay {
             return None;
         }
         let mut listeners = self.listeners.borrow_mut();
-        let wanted: BTreeSet<SocketAddrV4> = table.routes.iter().flat_map(addresses).collect();
+        let wanted = table.listeners();
         listeners.extract_if(.., |at, _| !wanted.contains(at)).for_each(|(_, task)| task.abort());
         for at in &wanted {
             if !listeners.contains_key(at)
@@ -116,7 +117,11 @@ impl Companion for Relay {
                 listeners.insert(*at, spawn_local(self.clone().accept_clients(listener, *at)).abort_handle());
             }
         }
-        let taken = wanted.iter().filter(|at| !listeners.contains_key(at)).map(SocketAddrV4::port).collect();
+        let taken = wanted
+            .iter()
+            .filter(|at| !listeners.contains_key(at))
+            .map(|listener| listener.at.port())
+            .collect();
         if *self.table.borrow() != table {
             self.links.follow(&table.peers);
             self.table.send_replace(table);
@@ -133,9 +138,11 @@ impl Companion for Relay {
 }
 
 impl Relay {
-    async fn accept_clients(self: Rc<Self>, listener: TcpListener, at: SocketAddrV4) {
+    async fn accept_clients(self: Rc<Self>, listener: TcpListener, at: Listener) {
+        let is_stranger = |from: &Ipv4Addr| at.network.is_some_and(|network| !network.contains(*from));
         loop {
             match listener.accept().await {
+                Ok((_, SocketAddr::V4(from))) if is_stranger(from.ip()) => {}
                 Ok((socket, _)) => drop(spawn_local(self.clone().serve_client(socket, at))),
                 // Out of descriptors.
                 Err(_) => sleep(AGAIN_AFTER).await,
@@ -143,10 +150,10 @@ impl Relay {
         }
     }
 
-    async fn serve_client(self: Rc<Self>, mut socket: TcpStream, at: SocketAddrV4) -> Option<()> {
+    async fn serve_client(self: Rc<Self>, mut socket: TcpStream, at: Listener) -> Option<()> {
         let _counted = self.count()?;
         socket.set_nodelay(true).ok()?;
-        let (port, is_copy) = (at.port(), [u8::from(*at.ip() == MARIADB_COPIES_ADDRESS)]);
+        let (port, is_copy) = (at.route, [u8::from(at.is_for_copies)]);
         let opening = match self.engine(port)? {
             Engine::Postgres => {
                 timeout(WAIT_MAX, self.read_opening(&mut socket, port, self.me)).await.ok()??
@@ -246,12 +253,14 @@ impl Relay {
     async fn connect(&self, opening: &Opening, epoch: u64) -> Option<Server> {
         let is_decided =
             |table: &RelayTable| opening.client == Client::Cancel || opening.admitted(table, epoch).is_some();
-        let (port, pid) = {
+        let (address, port, pid) = {
             let mut tables = self.table.subscribe();
             let table = tables.wait_for(is_decided).await.ok()?;
-            opening.admitted(&table, epoch).map(|target| (target.port, target.pid))?
+            let address =
+                table.routes.get(&opening.port)?.network.map_or(Ipv4Addr::LOCALHOST, Network::database);
+            opening.admitted(&table, epoch).map(|target| (address, target.port, target.pid))?
         };
-        let mut socket = tcp_socket().ok()?.connect((Ipv4Addr::LOCALHOST, port).into()).await.ok()?;
+        let mut socket = tcp_socket().ok()?.connect((address, port).into()).await.ok()?;
         // While that process lives, no other can have its port.
         Path::new("/proc").join(pid.to_string()).exists().then_some(())?;
         socket.set_nodelay(true).ok()?;
@@ -307,26 +316,18 @@ async fn read_first_packet(from_client: &mut (impl AsyncRead + Unpin)) -> Option
     Some((Client::of(body), packet))
 }
 
-/// Where a route listens.
-fn addresses((port, route): (&u16, &RelayRoute)) -> Vec<SocketAddrV4> {
-    let for_copies = (route.engine == Engine::MariaDb).then_some(MARIADB_COPIES_ADDRESS);
-    for_copies
-        .into_iter()
-        .chain([Ipv4Addr::LOCALHOST])
-        .map(|address| SocketAddrV4::new(address, *port))
-        .collect()
-}
-
 /// The sandbox requires that the protocol is named.
 fn tcp_socket() -> io::Result<TcpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
     Ok(TcpSocket::from_std_stream(socket.into()))
 }
 
-fn listen(at: SocketAddrV4) -> io::Result<TcpListener> {
+fn listen(listener: Listener) -> io::Result<TcpListener> {
     let socket = tcp_socket()?;
     socket.set_reuseaddr(true)?;
-    socket.bind(at.into())?;
+    // Docker makes and removes the network when it likes.
+    socket2::SockRef::from(&socket).set_freebind_v4(listener.network.is_some())?;
+    socket.bind(listener.at.into())?;
     socket.listen(1_024)
 }
 

@@ -104,15 +104,12 @@ pub(crate) async fn run(
 
 /// A command that prints the local directory or database as a tar archive, with the rights of its owner.
 pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
-    let (path, script): (PathBuf, _) = match spec.kind {
-        FilesKind::Directory => (Path::new(&spec.path).into(), ARCHIVE),
-        FilesKind::Sqlite { .. } => (Path::new(&spec.path).with_file_name(""), sqlite::ARCHIVE),
-    };
-    let (user, group) =
-        tree::Tree::open(&path).map_err(|source| DumpError { path: path.clone(), source })?.owner;
-    let mut command = Command::new("/bin/sh");
-    command.args(["-c", script, &spec.path]).uid(user).gid(group).current_dir("/");
-    command.env_clear().env("PATH", "/usr/bin:/bin");
+    let (path, script) =
+        (Path::new(spec.directory()), if spec.writer().is_some() { sqlite::ARCHIVE } else { ARCHIVE });
+    let tree =
+        tree::Tree::open(path, spec.intake).map_err(|source| DumpError { path: path.into(), source })?;
+    let mut command = tree.command(path, "/bin/sh");
+    command.args(["-c", script, &spec.path]);
     Ok(command)
 }
 

@@ -109,7 +109,8 @@ impl Replica {
     /// Brings the index up to date. The error completes a sentence that begins with the directory's path.
     pub(super) fn scan(&self, braking: Braking) -> Result<Scan, Unusable> {
         let begun = Instant::now();
-        let scanned = Tree::open(&self.path).and_then(|tree| Ok((self.scan_tree(&tree, braking)?, tree)));
+        let scanned = Tree::open(&self.path, self.receiver.rules)
+            .and_then(|tree| Ok((self.scan_tree(&tree, braking)?, tree)));
         let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
         self.inner_mut().scanned = Some((tree.into(), begun));
         Ok(scan)

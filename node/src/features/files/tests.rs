@@ -313,7 +313,7 @@ fn a_hostile_peer_gets_through_no_link_and_installs_no_false_content() {
 fn a_directory_of_root_or_behind_a_link_is_refused() {
     let [server] = servers();
     symlink(server.directory.path(), server.path("link")).unwrap();
-    let refusal = |path: &Path| super::tree::Tree::open(path).unwrap_err().to_string();
+    let refusal = |path: &Path| super::tree::Tree::open(path, Intake::default()).unwrap_err().to_string();
     assert!(refusal(Path::new("/etc")).starts_with("belongs to root"));
     assert!(refusal(&server.path("link/files")).contains("has a link"));
 }

@@ -1,6 +1,6 @@
 //! A directory of the application.
 //!
-//! **Invariant.** Everything in it is done with the rights of its owner, who is never root, and no link is followed.
+//! **Invariant.** Everything in it is done with the rights of its owner, who is root only if the site allows that, and no link is followed.
 //! So neither that user nor a hostile peer gets at a file outside it.
 
 use std::fs::{self, File, Metadata, Permissions};
@@ -12,8 +12,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
+use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::{FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
+use tokio::process::Command;
 
 use crate::base::disk::Stamp;
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
@@ -33,7 +35,9 @@ pub(crate) enum Unusable {
     NotDirectory,
     #[error("cannot be opened: {}", crate::base::disk::explain(.0))]
     Unreadable(io::Error),
-    #[error("belongs to root. Give it to the application's user")]
+    #[error(
+        "belongs to root. Give it to the application's user, or set `root = true` for a container's volume"
+    )]
     OwnedByRoot,
     #[error("has more than {FILES_MAX} files. Move caches out of it")]
     TooManyFiles,
@@ -80,7 +84,7 @@ pub(super) struct Partial {
 
 impl Tree {
     /// The error completes a sentence that begins with the path.
-    pub(crate) fn open(path: &Path) -> Result<Self, Unusable> {
+    pub(crate) fn open(path: &Path, intake: Intake) -> Result<Self, Unusable> {
         let root = no_follow::open_path(path);
         let (found, root) =
             root.and_then(|root| Ok((root.metadata()?, root))).map_err(
@@ -90,11 +94,35 @@ impl Tree {
                     _ => Unusable::Unreadable(error),
                 },
             )?;
-        if found.uid() == 0 {
+        if found.uid() == 0 && !intake.root {
             return Err(Unusable::OwnedByRoot);
         }
         let path = no_follow::path_of(&root);
         Ok(Self { path, root, owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
+    }
+
+    /// A program of the owner, which starts in this directory. `path` is the one with which that was opened.
+    ///
+    /// SQLite looks at each directory above a database. Where the owner may not, as above Docker's volumes, the program may read everything.
+    pub(super) fn command(&self, path: &Path, program: &str) -> Command {
+        let (user, group) = self.owner;
+        let is_hidden = self
+            .as_owner(|| fs::metadata(path))
+            .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+        let mut command = Command::new(if is_hidden { "setpriv" } else { program });
+        if is_hidden {
+            command.args([format!("--reuid={user}"), format!("--regid={group}")]);
+            command.args([
+                "--clear-groups",
+                "--inh-caps=+dac_read_search",
+                "--ambient-caps=+dac_read_search",
+                program,
+            ]);
+        } else {
+            command.uid(user).gid(group);
+        }
+        command.current_dir(path).env_clear().env("PATH", "/usr/bin:/bin");
+        command
     }
 
     pub(super) fn marker(&self) -> Option<u64> {

@@ -308,6 +308,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 13, to: "Report", name: "routes" },
     Added { version: 13, to: "Request", name: "UseToken" },
     Added { version: 13, to: "Answer", name: "TokenUsed" },
+    Added { version: 13, to: "Installation", name: "Bridged" },
+    Added { version: 13, to: "RelayRoute", name: "network" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -1,6 +1,6 @@
 //! The places in which a server's applications keep data, and whether the site covers them.
 
-use crate::features::database::spec::{DatabaseSpec, Installation, MYSQL_UNIT};
+use crate::features::database::spec::{DatabaseSpec, Engine, Installation, MYSQL_UNIT};
 use crate::features::files::spec::FilesSpec;
 use crate::id::Name;
 use crate::site::Site;
@@ -50,6 +50,12 @@ fn is_server_of(spec: &DatabaseSpec, product: &str, unit: Option<&str>) -> bool 
         Installation::Unit(named) => unit.is_some_and(|unit| without_suffix(named) == without_suffix(unit)),
         Installation::MySql => unit == Some(MYSQL_UNIT),
         Installation::Container(_) => unit.is_none() && product == "PostgreSQL",
+        // The server of MariaDB 10 may have MySQL's name.
+        Installation::Bridged(_) => {
+            unit.is_none()
+                && (product == spec.engine().as_str()
+                    || (product == "MySQL" && spec.engine() == Engine::MariaDb))
+        }
         // The agent runs those itself, so they are not listed.
         Installation::Directory { .. } => false,
     }

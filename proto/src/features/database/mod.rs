@@ -17,6 +17,7 @@
 //!   until it has everything that the primary had afterwards. If it was chosen already, the old primary returns.
 
 mod backoff;
+pub mod bridge;
 mod copy;
 mod keeper;
 mod local;

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** A relay outlives its agent, so later releases must write these types as this one does.
 
+use super::bridge::Network;
 use super::spec::Engine;
 use crate::codec::versions::is_default;
 use crate::id::NodeId;
@@ -10,8 +11,10 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     format,
     string::String,
+    vec,
+    vec::Vec,
 };
-use core::net::Ipv4Addr;
+use core::net::{Ipv4Addr, SocketAddrV4};
 use serde::{Deserialize, Serialize};
 
 /// The first packet of a session has at most this size in PostgreSQL.
@@ -38,6 +41,21 @@ pub struct RelayRoute {
     pub epoch: u64,
     /// Only on the primary.
     pub target: Option<Target>,
+    /// That of the database's container.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network: Option<Network>,
+}
+
+/// An address at which a relay accepts sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listener {
+    pub at: SocketAddrV4,
+    /// The key in [`RelayTable::routes`].
+    pub route: u16,
+    /// Only MariaDB needs to be told.
+    pub is_for_copies: bool,
+    /// Only clients in this network are accepted. Containers of other networks can reach the address too.
+    pub network: Option<Network>,
 }
 
 /// The local database server.
@@ -83,6 +101,49 @@ pub enum Client {
     Copy(NodeId),
     /// A copy that runs SQL, as for a rewind.
     CopyWithSql(NodeId),
+}
+
+impl RelayTable {
+    #[must_use]
+    pub fn listeners(&self) -> BTreeSet<Listener> {
+        self.routes.iter().flat_map(|(port, route)| route.listeners(*port)).collect()
+    }
+}
+
+impl RelayRoute {
+    fn listeners(&self, route: u16) -> Vec<Listener> {
+        let network = self.network;
+        let listener = |address, port, is_for_copies, network| Listener {
+            at: SocketAddrV4::new(address, port),
+            route,
+            is_for_copies,
+            network,
+        };
+        let mut all = vec![listener(Ipv4Addr::LOCALHOST, route, false, None)];
+        if let Some(gateway) = network.map(Network::gateway) {
+            all.push(listener(gateway, self.engine.usual_port(), false, network));
+        }
+        if network.is_some() || self.engine == Engine::MariaDb {
+            all.push(listener(address_for_copies(self.engine, network), route, true, network));
+        }
+        all
+    }
+}
+
+/// Where a copy finds the relay, at the database's `port`.
+#[must_use]
+pub const fn address_for_copies(engine: Engine, network: Option<Network>) -> Ipv4Addr {
+    match (network, engine) {
+        (Some(network), _) => network.gateway(),
+        (None, Engine::Postgres) => Ipv4Addr::LOCALHOST,
+        (None, Engine::MariaDb) => MARIADB_COPIES_ADDRESS,
+    }
+}
+
+/// Where the relay's sessions come from, as the database sees them.
+#[must_use]
+pub fn address_of_sessions(network: Option<Network>) -> Ipv4Addr {
+    network.map_or(Ipv4Addr::LOCALHOST, Network::gateway)
 }
 
 impl Client {

@@ -1,5 +1,6 @@
 //! The site's PostgreSQL, MariaDB and MySQL databases.
 
+use super::bridge::{Bridged, InvalidNetwork, Network, Product};
 use crate::id::Name;
 use crate::limits::{
     DATABASE_PATIENCE_MS_MIN, DATABASE_SERVERS_MAX, DATABASES_MAX, PATIENCE_MS_MAX, UNIT_BYTES_MAX,
@@ -40,11 +41,15 @@ pub enum Installation {
     /// A unit of Debian's packages, such as `postgresql@15-main.service` or `mariadb.service`.
     Unit(String),
     /// PostgreSQL's data directory, and the directory with `pg_ctl` and `psql`.
-    Directory { data: String, programs: String },
-    /// The name of a Docker container of PostgreSQL's official image.
+    Directory {
+        data: String,
+        programs: String,
+    },
+    /// The name of a Docker container of PostgreSQL's official image, on the server's own network.
     Container(String),
     /// Oracle's MySQL, with the unit [`MYSQL_UNIT`]. The rules for it are those of [`Engine::MariaDb`].
     MySql,
+    Bridged(Bridged),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +64,15 @@ impl Engine {
         match self {
             Self::Postgres => "PostgreSQL",
             Self::MariaDb => "MariaDB",
+        }
+    }
+
+    /// The one that applications use unless they are told another.
+    #[must_use]
+    pub const fn usual_port(self) -> u16 {
+        match self {
+            Self::Postgres => 5_432,
+            Self::MariaDb => 3_306,
         }
     }
 
@@ -108,12 +122,15 @@ pub(crate) fn check(
     if all.len() > DATABASES_MAX {
         report_error("database".into(), format!("{} databases; at most {DATABASES_MAX}", all.len()));
     }
-    let (mut ports, mut installations) = (BTreeMap::new(), BTreeMap::new());
+    let (mut ports, mut installations, mut networks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (name, spec) in all {
         let mut report_error = |key: &str, text| report_error(format!("database.{name}.{key}"), text);
         spec.check(&mut report_error);
         if let Some(first) = ports.insert(spec.port, name) {
             report_error("port", format!("database {first} has this port too; give each its own"));
+        }
+        if let Some(first) = spec.installation.network().and_then(|network| networks.insert(network, name)) {
+            report_error("network", format!("database {first} has this network too; give each its own"));
         }
         let cluster = (spec.engine() == Engine::Postgres).then_some(&spec.installation);
         if let Some(first) = installations.insert(cluster, name) {
@@ -136,8 +153,27 @@ impl Installation {
                 Engine::MariaDb
             }
             Self::MySql => Engine::MariaDb,
+            Self::Bridged(bridged) => match bridged.product {
+                Product::Postgres => Engine::Postgres,
+                Product::MariaDb | Product::MySql => Engine::MariaDb,
+            },
             Self::Unit(_) | Self::Directory { .. } | Self::Container(_) => Engine::Postgres,
         }
+    }
+
+    #[must_use]
+    pub const fn is_mysql(&self) -> bool {
+        matches!(self, Self::MySql | Self::Bridged(Bridged { product: Product::MySql, .. }))
+    }
+
+    #[must_use]
+    pub const fn bridged(&self) -> Option<&Bridged> {
+        if let Self::Bridged(bridged) = self { Some(bridged) } else { None }
+    }
+
+    #[must_use]
+    pub fn network(&self) -> Option<Network> {
+        self.bridged().map(|bridged| bridged.network)
     }
 
     /// Reports each error with its key in site.toml.
@@ -147,10 +183,13 @@ impl Installation {
                 "unit",
                 "write \"mariadb.service\", or the unit of one cluster of `pg_lsclusters`, such as \"postgresql@15-main.service\"".into(),
             ),
-            Self::Container(name) if !is_container_name(name) => {
+            Self::Container(name) | Self::Bridged(Bridged { container: name, .. }) if !is_container_name(name) => {
                 report_error("container", "write a name from `docker ps`, such as \"app-db-1\"".into());
             }
-            Self::Unit(_) | Self::Container(_) | Self::MySql => {}
+            Self::Bridged(bridged) if !bridged.network.gateway().is_private() => {
+                report_error("network", format!("{InvalidNetwork}"));
+            }
+            Self::Unit(_) | Self::Container(_) | Self::MySql | Self::Bridged(_) => {}
             Self::Directory { data, programs } => {
                 for (key, _) in [("directory", data), ("programs", programs)].into_iter().filter(|(_, path)| !is_plain_path(path)) {
                     report_error(key, "write an absolute path of letters, digits and - _ . @ +".into());
@@ -175,6 +214,9 @@ impl DatabaseSpec {
         }
         if self.port < PORT_MIN {
             report_error("port", format!("write a free port from {PORT_MIN} on, such as 6432"));
+        }
+        if self.installation.bridged().is_some() && self.port == self.engine().usual_port() {
+            report_error("port", "the containers use this port; write another one, such as 6432".into());
         }
         if !(DATABASE_PATIENCE_MS_MIN..=PATIENCE_MS_MAX).contains(&self.patience_ms) {
             report_error(

@@ -12,6 +12,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+/// Another server must not write here as root.
+const SYSTEM_PATHS: &str = "/bin /boot /dev /etc /lib /lib64 /proc /run /sbin /sys /usr /var/lib/dpkg /var/lib/stead /var/lib/systemd \
+    /var/lib/docker/containers /var/lib/docker/volumes/metadata.db /var/spool";
+
 /// One directory or SQLite database, which the named servers keep equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesSpec {
@@ -31,6 +35,8 @@ pub struct Intake {
     pub executable: bool,
     /// How many megabytes each server may add in a day. `None` is a quarter of the disk.
     pub quota_mb: Option<u32>,
+    /// Whether the directory may belong to root, as the volumes of many containers do. It counts for SQLite too.
+    pub root: bool,
 }
 
 impl Intake {
@@ -63,6 +69,12 @@ impl Site {
 }
 
 impl FilesSpec {
+    /// Its own path, or that of the directory in which the database is.
+    #[must_use]
+    pub fn directory(&self) -> &str {
+        if self.writer().is_some() { self.path.rsplit_once('/').unwrap_or_default().0 } else { &self.path }
+    }
+
     /// The endpoint whose holder writes it; `None` for a directory.
     #[must_use]
     pub const fn writer(&self) -> Option<&Name> {
@@ -71,6 +83,18 @@ impl FilesSpec {
             FilesKind::Directory => None,
         }
     }
+}
+
+/// Whether `root = true` is allowed for a directory. Home directories and hidden ones have keys and programs of root.
+#[must_use]
+pub fn may_belong_to_root(directory: &str) -> bool {
+    let is_within = |inner: &str, outer: &str| {
+        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let overlaps = |system| is_within(directory, system) || is_within(system, directory);
+    directory.matches('/').count() > 1
+        && !directory.contains("/.")
+        && !SYSTEM_PATHS.split_whitespace().any(overlaps)
 }
 
 pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl FnMut(String, String)) {
@@ -107,6 +131,13 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
         let path_key = if spec.kind == FilesKind::Directory { "path" } else { "sqlite" };
         if !is_plain_path(&spec.path) {
             report_error(path_key, "write an absolute path of letters, digits and - _ . @ +".into());
+        }
+        if spec.intake.root && !may_belong_to_root(spec.directory()) {
+            report_error(
+                "root",
+                "another server could change the system through this path; name only the application's data"
+                    .into(),
+            );
         }
         let is_inside = |outer: &FilesSpec| {
             let rest = spec.path.strip_prefix(&outer.path).filter(|_| is_plain_path(&outer.path));

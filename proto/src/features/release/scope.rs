@@ -36,9 +36,7 @@ impl Scope {
         }
         let mut data_directories = BTreeSet::new();
         for files in site.files.values() {
-            let is_sqlite = files.writer().is_some();
-            let directory =
-                if is_sqlite { files.path.rsplit_once('/').unwrap_or_default().0 } else { &files.path };
+            let (is_sqlite, directory) = (files.writer().is_some(), files.directory());
             data_directories.extend((!directory.is_empty()).then(|| directory.into()));
             ignored.insert(format!("{}{}", files.path, if is_sqlite { "*" } else { "" }));
         }

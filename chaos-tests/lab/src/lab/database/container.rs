@@ -18,7 +18,8 @@ cd /run/backups/image
 mkdir -p usr/bin usr/lib usr/lib64 usr/local/bin etc tmp run/postgresql var/lib/postgresql/data docker-entrypoint-initdb.d
 ln -s usr/bin usr/lib usr/lib64 .
 ln -s /run var/run
-tools=$(cd /usr/bin; realpath -s sh dash bash cat chmod chown cut date du env find flock getconf getent id ls mkdir mv rm setpriv sync tar touch)
+tools=$(cd /usr/bin; realpath -s sh dash bash cat chmod chown cp cut date df du env find flock getconf getent grep head id ls mkdir mv rm \
+    rmdir sed setpriv sleep sync tail tar touch tr)
 libraries=$(ldd $tools $PROGRAMS/* 2> /dev/null | grep -o '/lib[^ :]*[.]so[^ ]*' | sort -u | sed 's,^,/usr,')
 cp -L --parents $tools $libraries .
 cp -a --parents "$(dirname "$PROGRAMS")" /usr/share/postgresql /usr/share/zoneinfo/UTC /usr/share/zoneinfo/Etc /etc/passwd /etc/group .

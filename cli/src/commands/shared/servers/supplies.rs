@@ -47,7 +47,10 @@ pub(crate) fn programs_needed_on(site: &Site, server: &Name) -> Vec<&'static str
     let shares_sqlite = site.files.iter().any(|(name, spec)| is_sqlite(name) && spec.on.contains(server));
     let mut programs = vec![NFT];
     programs.extend(backups().next().map(|_| "restic"));
-    programs.extend((shares_sqlite || backups().any(|backup| is_sqlite(&backup.of))).then_some("sqlite3"));
+    programs.extend(
+        (shares_sqlite || backups().any(|backup| is_sqlite(&backup.of) && backup.proof.on.contains(server)))
+            .then_some("sqlite3"),
+    );
     programs
 }
 

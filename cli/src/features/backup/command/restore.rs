@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use stead_node::base::replace::{self, Replacement};
 use stead_node::features::backup::{Program, Recovery, Repository};
 use stead_proto::features::backup::{self, Archive};
-use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
+use stead_proto::features::database::spec::{DatabaseSpec, Engine};
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 
@@ -114,7 +114,7 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
         Some(Engine::Postgres) => format!(
             "Load it into a new cluster:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
         ),
-        Some(Engine::MariaDb) if database.is_some_and(|spec| spec.installation == Installation::MySql) => {
+        Some(Engine::MariaDb) if database.is_some_and(|spec| spec.installation.is_mysql()) => {
             format!("Load it into a new server:\n  mysql --binary-mode < {file} && mysqladmin reload")
         }
         Some(Engine::MariaDb) => {

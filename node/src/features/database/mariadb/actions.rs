@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use stead_proto::features::database::relay::{MARIADB_COPIES_ADDRESS, role_of};
+use stead_proto::features::database::relay::{address_for_copies, address_of_sessions, role_of};
+use stead_proto::features::database::spec::Engine;
 use stead_proto::features::database::{Action, Awaited, Position, Record};
 use stead_proto::id::NodeId;
 use tokio::process::Command;
@@ -14,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dialect::{self, ALL_SESSIONS, APPLICATIONS, COPY_IDS_MIN};
 use super::look::Look;
-use super::{MariaDb, directory, scripts};
+use super::{MariaDb, scripts};
 use crate::features::database::drain::Drain;
 use crate::features::database::error::Error;
 use crate::features::database::inputs::Inputs;
@@ -49,7 +50,7 @@ impl MariaDb {
             Action::SetSlots { add, keep } => {
                 let mut sql = self.drop_copies_except(keep).await?;
                 for (node, verifier) in inputs.verifiers_of(add) {
-                    sql += &(self.dialect.add_copy)(&role_of(node), &native_text(&verifier));
+                    sql += &(self.dialect.add_copy)(&self.account_of(node), &native_text(&verifier));
                 }
                 self.query(&(sql + "do 0"), QUICK).await.map(drop)
             }
@@ -77,14 +78,14 @@ impl MariaDb {
         quarantined: &BTreeSet<NodeId>,
     ) -> Result<(), Error> {
         for node in self.look().await?.nodes("accounts") {
-            let (user, rights) = (role_of(node), dialect::RIGHTS_FOR_DUMPS);
+            let (user, account, rights) = (role_of(node), self.account_of(node), dialect::RIGHTS_FOR_DUMPS);
             if quarantined.contains(&node) {
                 let sessions = format!("user = '{user}' and {ALL_SESSIONS}");
                 self.end_sessions(&sessions).await?;
-                self.query(&format!("revoke {rights} on *.* from {user}@'127.0.0.1'"), PROVE_WITHIN).await?;
+                self.query(&format!("revoke {rights} on *.* from {account}"), PROVE_WITHIN).await?;
                 self.end_sessions(&sessions).await?;
             } else {
-                self.query(&format!("grant {rights} on *.* to {user}@'127.0.0.1'"), PROVE_WITHIN).await?;
+                self.query(&format!("grant {rights} on *.* to {account}"), PROVE_WITHIN).await?;
             }
         }
         Ok(())
@@ -92,7 +93,7 @@ impl MariaDb {
 
     pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {
         self.query(self.dialect.stop_waiting, QUICK).await?;
-        directory::remove_settings(self.dialect)?;
+        self.directory.remove_settings()?;
         let dropped = self.drop_copies_except(&BTreeSet::new()).await?;
         self.query(&(dropped + "do 0"), QUICK).await.map(drop)
     }
@@ -104,6 +105,10 @@ impl MariaDb {
         self.session = None;
         if let Some(pid) = before {
             self.directory.processes().stop(pid, Signal::TERM).await;
+        }
+        if let Some(container) = &self.directory.container {
+            container.control(&["stop", "-t", "1"]).await?;
+            return container.start(|| self.pid().is_some()).await;
         }
         let started = program::systemctl("restart", self.dialect.unit).await;
         if self.pid().is_some_and(|pid| Some(pid) != before) { Ok(()) } else { started }
@@ -167,8 +172,11 @@ impl MariaDb {
             }
         }
         self.catch_up.forget();
-        let (host, port, role) =
-            (MARIADB_COPIES_ADDRESS.to_string(), self.relay_port.to_string(), role_of(self.me));
+        let (host, port, role) = (
+            address_for_copies(Engine::MariaDb, self.network).to_string(),
+            self.relay_port.to_string(),
+            role_of(self.me),
+        );
         let follow = (self.dialect.follow)(dialect::copy_id(self.me), [&host, &port, &role, &self.password]);
         self.query(&follow, QUICK).await?;
         self.configured_at = Some(Instant::now());
@@ -176,7 +184,7 @@ impl MariaDb {
     }
 
     async fn write_settings(&self) -> Result<(), Error> {
-        let options = directory::options(self.dialect).await?.replace('_', "-");
+        let options = self.directory.options().await?.replace('_', "-");
         if let Some(filter) = options.lines().find(|line| FILTERS.iter().any(|start| line.starts_with(start)))
         {
             return Err(Error::Refused(format!(
@@ -184,9 +192,9 @@ impl MariaDb {
                 filter.trim_start_matches('-')
             )));
         }
-        block_in_place(|| directory::write_settings(self.dialect, self.me))?;
+        block_in_place(|| self.directory.write_settings(self.me))?;
         // Otherwise it would be restarted again and again.
-        let options = directory::options(self.dialect).await?.replace('_', "-");
+        let options = self.directory.options().await?.replace('_', "-");
         let last = |name| options.lines().rev().find(|line| line.starts_with(name));
         if [last("--report-host"), last("--read-only")]
             != [Some("--report-host=stead"), Some("--read-only=1")]
@@ -201,8 +209,8 @@ impl MariaDb {
     }
 
     async fn mark(&self, record: &Record) -> Result<(), Error> {
-        block_in_place(|| directory::write_settings(self.dialect, self.me))?;
-        self.write_marker(&self.directory.data, record).await
+        block_in_place(|| self.directory.write_settings(self.me))?;
+        self.write_marker(self.directory.inner_data(), record).await
     }
 
     async fn write_marker(&self, data: &Path, record: &Record) -> Result<(), Error> {
@@ -267,7 +275,14 @@ impl MariaDb {
     }
 
     async fn drop_copies_except(&mut self, keep: &BTreeSet<NodeId>) -> Result<String, Error> {
-        Ok(dialect::drop_copies(&(&self.look().await?.nodes("accounts") - keep)))
+        Ok(dialect::drop_copies(
+            &(&self.look().await?.nodes("accounts") - keep),
+            address_of_sessions(self.network),
+        ))
+    }
+
+    fn account_of(&self, node: NodeId) -> String {
+        dialect::account_of(node, address_of_sessions(self.network))
     }
 
     /// Replaces the data with a dump of the primary once that is loaded. The old data moves to `old`.
@@ -282,7 +297,8 @@ impl MariaDb {
     }
 
     async fn fill(&mut self, old: &str, inputs: &Inputs) -> Result<(), Error> {
-        let (dialect, [begin, end], new) = (self.dialect, scripts::COPY, self.directory.make_new()?);
+        let (dialect, [begin, end], [new, inner_new]) =
+            (self.dialect, scripts::COPY, self.directory.make_new()?);
         let mut command = self.script(&[begin, dialect.copy, end].concat());
         command.envs([
             ("SERVER", dialect.server),
@@ -290,19 +306,25 @@ impl MariaDb {
             ("PLAIN", dialect.plain),
             ("DUMP", dialect.dump),
         ]);
-        command.env("NEW", &new).env("PRIMARY", self.primary_arguments()).env("PASSWORD", &*self.password);
+        command
+            .env("NEW", &inner_new)
+            .env("PRIMARY", self.primary_arguments())
+            .env("PASSWORD", &*self.password);
         command.env("RELEASE", self.platform.trim_start_matches(dialect.name).trim());
         let copied = program::run(command, "", COPY_SILENCE_MAX, |percent| inputs.report(percent)).await;
         copied.map_err(|error| Error::Refused(format!("{}{error}", super::apparmor::advice())))?;
-        self.write_marker(&new, &inputs.record).await?;
+        self.write_marker(&inner_new, &inputs.record).await?;
         // Somebody may have started it meanwhile.
         self.stop().await?;
         block_in_place(|| self.directory.replace_with(&new, old))
     }
 
-    /// Only systemd can keep itself from restarting the server.
+    /// Only systemd or Docker can keep itself from restarting the server.
     async fn stop(&mut self) -> Result<(), Error> {
-        let _slow = program::systemctl("stop", self.dialect.unit).await;
+        let _slow = match &self.directory.container {
+            Some(container) => container.control(&["stop", "-t", "8"]).await,
+            None => program::systemctl("stop", self.dialect.unit).await,
+        };
         if let Some(pid) = self.pid() {
             self.directory.processes().stop(pid, Signal::TERM).await;
         }

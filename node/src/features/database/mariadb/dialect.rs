@@ -4,8 +4,10 @@
 //! a session of their own are replicated.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use stead_proto::features::database::Awaited;
+use stead_proto::features::database::bridge::Network;
 use stead_proto::features::database::relay::role_of;
 use stead_proto::id::NodeId;
 use tokio::process::Command;
@@ -21,8 +23,8 @@ const TIMEOUT_MS_MIN: u64 = 1_000_000_000_000;
 /// A report or a dump can hold a lock that keeps a promotion waiting.
 pub(super) const ALL_SESSIONS: &str =
     "id <> connection_id() and user <> 'system user' and command not regexp '^(Binlog Dump|Daemon)'";
-/// For `Bypass::sample`. The application has rights on its database, while administrators and monitoring have global ones.
-pub(super) const WRITERS: &str = r"
+/// The application has rights on its database, while administrators and monitoring have global ones.
+const WRITERS: &str = r"
 select group_concat(user, ':', substring(host, locate(':', concat(host, ':')) + 1)) as sessions from information_schema.processlist
 where host not like '%:%:%' and binary user in (select binary user from mysql.db where insert_priv = 'Y')\G do 0";
 /// What a copy needs only to fetch all data anew.
@@ -44,6 +46,8 @@ pub(super) struct Dialect {
     pub(super) options_argument: &'static str,
     /// Creates the agent's account.
     pub(super) account: &'static str,
+    /// The setting that this account needs in the official image, if any.
+    pub(super) account_plugin: &'static str,
 
     pub(super) server: &'static str,
     pub(super) client: &'static str,
@@ -80,7 +84,7 @@ pub(super) struct Dialect {
     pub(super) lacking: Option<fn(&str) -> String>,
     /// The statements before the first commit of a timeline.
     pub(super) begin_timeline: fn(u32) -> String,
-    /// From a user and the verifier of its password. It may do what replication and a dump need.
+    /// From an account and the verifier of its password. It may do what replication and a dump need.
     pub(super) add_copy: fn(&str, &str) -> String,
     /// A condition on the process list: sessions that have been idle for so many milliseconds.
     pub(super) idle_for: fn(u128) -> String,
@@ -107,6 +111,15 @@ innodb_flush_log_at_trx_commit = 1{own}
         )
     }
 
+    /// [`Self::unsafe_setting`] for sessions that come from the gateway of this network.
+    pub(super) fn unsafe_setting_in(&self, network: Option<Network>) -> String {
+        network.map_or(self.unsafe_setting.into(), |network| {
+            self.unsafe_setting
+                .replace("'localhost' like host or ", "")
+                .replace("127.0.0.1", &network.gateway().to_string())
+        })
+    }
+
     pub(super) fn set_awaited(&self, awaited: &Awaited) -> String {
         match (awaited, awaited.nodes().first()) {
             (Awaited::Forever, _) => (self.wait)(TIMEOUT_MS_MIN),
@@ -129,8 +142,25 @@ pub(super) fn copy_id(me: NodeId) -> u64 {
     u64::from(COPY_IDS_MIN) + me.0 % u64::from(COPY_IDS_MIN)
 }
 
-pub(super) fn drop_copies(nodes: &BTreeSet<NodeId>) -> String {
-    nodes.iter().map(|node| format!("drop user if exists {}@'127.0.0.1';\n", role_of(*node))).collect()
+/// For `Bypass::sample`. In a container, the application may be root, and only its address tells it.
+pub(super) fn writers(network: Option<Network>) -> String {
+    network.map_or(WRITERS.into(), |network| {
+        format!(
+            r"select group_concat(user, ':') as sessions from information_schema.processlist
+              where host like '%.%:%' and substring_index(host, ':', 1) not in ('{}', '{}', '127.0.0.1') and user not like '% user'\G do 0",
+            network.gateway(),
+            network.database()
+        )
+    })
+}
+
+/// That of a copy, whose sessions come `from` this address.
+pub(super) fn account_of(node: NodeId, from: Ipv4Addr) -> String {
+    format!("{}@'{from}'", role_of(node))
+}
+
+pub(super) fn drop_copies(nodes: &BTreeSet<NodeId>, from: Ipv4Addr) -> String {
+    nodes.iter().map(|node| format!("drop user if exists {};\n", account_of(*node, from))).collect()
 }
 
 #[cfg(test)]

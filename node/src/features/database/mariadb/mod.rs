@@ -1,4 +1,4 @@
-//! The local MariaDB or MySQL of a distribution's package: finds it, and looks at it. `actions.rs` changes it.
+//! The local MariaDB or MySQL of a distribution's package, or in a container: finds it, and looks at it. `actions.rs` changes it.
 //!
 //! The agent uses the account `mysql@localhost` over the Unix socket. Replication is semi-synchronous, by GTID.
 
@@ -17,8 +17,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
-use stead_proto::features::database::relay::{MARIADB_COPIES_ADDRESS, role_of};
-use stead_proto::features::database::spec::{DatabaseSpec, Installation};
+use stead_proto::features::database::bridge::Network;
+use stead_proto::features::database::relay::{address_for_copies, role_of};
+use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
 use stead_proto::features::database::{Data, Local, Position, Sender, Server, Standby, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
@@ -54,6 +55,7 @@ pub(super) struct MariaDb {
     platform: String,
     password: Zeroizing<String>,
     relay_port: u16,
+    network: Option<Network>,
     patience: Duration,
     /// The process that answered last, and its port.
     address: Option<(Pid, u16)>,
@@ -81,7 +83,10 @@ impl MariaDb {
         password: &Password,
     ) -> Result<Self, Error> {
         let dialect = dialect_of(&spec.installation);
-        let directory = Directory::find(dialect, cluster).await?;
+        if let Some(bridged) = spec.installation.bridged() {
+            block_in_place(|| directory::prepare_container(dialect, bridged))?;
+        }
+        let directory = Directory::find(dialect, &spec.installation, cluster).await?;
         let (found, (min, end, needed)) =
             (print(directory.command(dialect.server).arg("--version")).await?, dialect.versions);
         let [major, minor, _] = version(&found)
@@ -95,6 +100,7 @@ impl MariaDb {
             platform: format!("{} {major}.{minor}", dialect.name),
             password: password.native_for(&spec.installation),
             relay_port: spec.port,
+            network: spec.installation.network(),
             patience: Duration::from_millis(spec.patience_ms.into()),
             address: None,
             session: None,
@@ -152,11 +158,11 @@ impl MariaDb {
         let look = Look::parse(&answer);
         self.address = self.session.as_ref().map(|(pid, _)| (*pid, look.number("port")));
         if self.unsafe_setting.as_ref().is_none_or(is_due) {
-            let found = self.query(self.dialect.unsafe_setting, QUICK).await?;
+            let found = self.query(&self.dialect.unsafe_setting_in(self.network), QUICK).await?;
             self.unsafe_setting = Some((Instant::now(), Look::parse(&found).get("advice").map(bounded_text)));
         }
         if let Some(address) = self.address.filter(|_| !look.is_read_only() && self.bypass.is_due()) {
-            let found = Look::parse(&self.query(dialect::WRITERS, self.patience).await?);
+            let found = Look::parse(&self.query(&dialect::writers(self.network), self.patience).await?);
             block_in_place(|| self.bypass.sample(found.get("sessions").unwrap_or_default(), address));
         }
         Ok(look)
@@ -238,16 +244,14 @@ impl MariaDb {
     }
 
     fn pid(&self) -> Option<Pid> {
-        let (processes, last) = (self.directory.processes(), self.address.map(|(pid, _)| pid));
-        last.filter(|pid| processes.has(*pid)).or_else(|| processes.all().pop())
+        self.directory.pid()
     }
 
     /// A client's arguments that lead to the primary. It needs the password too.
     fn primary_arguments(&self) -> String {
         let (port, role, plain) = (self.relay_port, role_of(self.me), self.dialect.plain);
-        format!(
-            "--no-defaults --protocol=tcp {plain} --host={MARIADB_COPIES_ADDRESS} --port={port} --user={role}"
-        )
+        let host = address_for_copies(Engine::MariaDb, self.network);
+        format!("--no-defaults --protocol=tcp {plain} --host={host} --port={port} --user={role}")
     }
 
     /// A command that prints the primary's answer.
@@ -262,7 +266,8 @@ impl MariaDb {
 pub(super) async fn dump_command(installation: &Installation, cluster: ClusterId) -> Result<Command, Error> {
     let dialect = dialect_of(installation);
     let mut words = dialect.dump.split(' ');
-    let mut command = Directory::find(dialect, cluster).await?.local_client(words.next().unwrap_or_default());
+    let mut command =
+        Directory::find(dialect, installation, cluster).await?.local_client(words.next().unwrap_or_default());
     command.args(words).args(dialect.dump_for_backup);
     Ok(command)
 }
@@ -271,17 +276,22 @@ pub(super) async fn data_directory(
     installation: &Installation,
     cluster: ClusterId,
 ) -> Result<PathBuf, Error> {
-    Ok(Directory::find(dialect_of(installation), cluster).await?.data)
+    Ok(Directory::find(dialect_of(installation), installation, cluster).await?.data)
 }
 
 pub(super) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {
-    let directory = Directory::find(dialect_of(installation), cluster).await?;
-    super::disk::survey(&directory.data, directory.inspect()?, directory.command("/bin/sh"), &directory.data)
-        .await
+    let directory = Directory::find(dialect_of(installation), installation, cluster).await?;
+    super::disk::survey(
+        &directory.data,
+        directory.inspect()?,
+        directory.command("/bin/sh"),
+        directory.inner_data(),
+    )
+    .await
 }
 
 fn dialect_of(installation: &Installation) -> &'static Dialect {
-    if *installation == Installation::MySql { &mysql::MYSQL } else { &sql::MARIADB }
+    if installation.is_mysql() { &mysql::MYSQL } else { &sql::MARIADB }
 }
 
 /// Reads the output of `mariadbd --version`.

@@ -22,7 +22,8 @@ performance_schema = 1
 plugin_load_add = semisync_source.so;semisync_replica.so
 loose_mysql_native_password = ON",
     options_argument: "mysqld",
-    account: "create user mysql@localhost identified with auth_socket; grant all on *.* to mysql@localhost with grant option",
+    account: "create user if not exists mysql@localhost identified with auth_socket; grant all on *.* to mysql@localhost with grant option",
+    account_plugin: "plugin_load_add = auth_socket.so",
     server: "mysqld",
     client: "mysql",
     plain: "--ssl-mode=disabled",
@@ -49,10 +50,10 @@ loose_mysql_native_password = ON",
     begin_timeline: |epoch| {
         format!("set gtid_next = '{TIMELINES_UUID}:{epoch}'; begin; commit; set gtid_next = automatic;")
     },
-    add_copy: |user, verifier| {
+    add_copy: |account, verifier| {
         format!(
-            "create user if not exists {user}@'127.0.0.1' identified with mysql_native_password as '{verifier}';
-             grant replication slave, replication client, {RIGHTS_FOR_DUMPS} on *.* to {user}@'127.0.0.1';\n"
+            "create user if not exists {account} identified with mysql_native_password as '{verifier}';
+             grant replication slave, replication client, {RIGHTS_FOR_DUMPS} on *.* to {account};\n"
         )
     },
     // Timers count picoseconds.

@@ -17,6 +17,7 @@ gtid_strict_mode = 1
 loose_slave_connections_needed_for_purge = 0",
     options_argument: "--mysqld",
     account: "grant all on *.* to mysql@localhost identified via unix_socket with grant option",
+    account_plugin: "",
     server: "mariadbd",
     client: "mariadb",
     plain: "--skip-ssl",
@@ -36,10 +37,10 @@ loose_slave_connections_needed_for_purge = 0",
     follow,
     lacking: None,
     begin_timeline: |_| String::new(),
-    add_copy: |user, verifier| {
+    add_copy: |account, verifier| {
         format!(
             "grant replication slave, binlog monitor, {RIGHTS_FOR_DUMPS} on *.*
-               to {user}@'127.0.0.1' identified by password '{verifier}';\n"
+               to {account} identified by password '{verifier}';\n"
         )
     },
     idle_for: |ms| format!("time_ms >= {ms}"),
@@ -52,7 +53,14 @@ mariadb-install-db $own --skip-test-db --auth-root-socket-user=mysql --skip-log-
 touch "debian-$RELEASE.flag"
 load="$load --user=mysql --skip-print-query-on-error"
 position='--gtid --master-data'
-last='reset slave all; reset master; set @at = @@gtid_slave_pos; set global gtid_binlog_state = @at;'"#;
+last='reset slave all; reset master; set @at = @@gtid_slave_pos; set global gtid_binlog_state = @at;'
+# The official image checks its health with an account whose password is in the data directory.
+if [ -n "$MYSQL_HOME" ]; then
+    secret=$(head -c 16 /dev/urandom | od -An -tx1 | tr -d ' \n')
+    printf '[mariadb-client]\nuser=healthcheck\npassword=%s\n' "$secret" > .my-healthcheck.cnf
+    last="$last flush privileges;"
+    for host in localhost 127.0.0.1 ::1; do last="$last alter user if exists healthcheck@'$host' identified by '$secret';"; done
+fi"#;
 
 /// The earlier session may end by itself meanwhile, which is error 1094. From 11.4 on, a server without replicas would
 /// never delete a binary log; the setting is repeated here for one that was started before the file had it.

@@ -10,7 +10,6 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Postgres, scripts, sql};
-use crate::features::database::disk::until;
 use crate::features::database::error::Error;
 use crate::features::database::inputs::Inputs;
 use crate::features::database::previous;
@@ -46,7 +45,9 @@ impl Postgres {
             Action::Relax(awaited) => self.set_awaited(awaited).await,
             Action::Rewind => self.refill(scripts::REWIND, "", inputs).await,
             Action::Copy { keeps_old } => {
-                self.refill(scripts::COPY, &previous::name(*keeps_old), inputs).await
+                let replace =
+                    if self.network.is_some() { scripts::REPLACE_CONTENT } else { scripts::REPLACE };
+                self.refill(&[scripts::COPY, replace].concat(), &previous::name(*keeps_old), inputs).await
             }
         }
     }
@@ -83,12 +84,7 @@ impl Postgres {
         self.kill().await?;
         self.run(scripts::START_READ_ONLY, "").await?;
         if let Some(container) = &self.directory.container {
-            container.control(&["start"]).await?;
-            let ended = || Error::Refused(format!("it does not run. See `docker logs {}`", container.name));
-            return until(QUICK, || self.directory.postmaster().is_some())
-                .await
-                .then_some(())
-                .ok_or_else(ended);
+            return container.start(|| self.directory.postmaster().is_some()).await;
         }
         let started = match &self.unit {
             None => self.run(scripts::START, "").await,
@@ -130,6 +126,9 @@ impl Postgres {
     }
 
     async fn configure(&mut self) -> Result<(), Error> {
+        if let Some(network) = self.network {
+            self.run(scripts::ALLOW_COPIES, &network.gateway().to_string()).await?;
+        }
         self.store_password().await?;
         self.query(&sql::configure(&self.conninfo, &self.role), QUICK).await?;
         self.reload("primary_conninfo", &self.conninfo.clone()).await

@@ -1,19 +1,20 @@
 //! PostgreSQL's data directory, as root sees it.
 //!
-//! **Invariant.** Root only reads here. All changes are made as PostgreSQL's user, in `scripts.rs`.
+//! **Invariant.** Root only reads in the data directory. All changes are made as PostgreSQL's user, in `scripts.rs`.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use rustix::process::Pid;
+use stead_proto::features::database::bridge::{Bridged, MOUNTED_AT};
 use stead_proto::features::database::spec::{Installation, cluster_of_unit};
 use stead_proto::features::database::{Data, Marker};
 use stead_proto::id::{ClusterId, NodeId};
 use tokio::process::Command;
 
-use super::container::Container;
+use crate::features::database::container::{Container, make_directory};
 use crate::features::database::disk::{Processes, read, read_text, without_database};
 use crate::features::database::error::Error;
 use crate::features::database::program::{command_as, print};
@@ -22,8 +23,10 @@ const PACKAGES: &str = "/usr/lib/postgresql";
 
 pub(super) struct Directory {
     pub(super) data: PathBuf,
-    /// `DATA.stead`, for what must not be copied to other servers.
+    /// `DATA.stead` or [`Bridged::directory`], for what must not be copied to other servers.
     pub(super) side: PathBuf,
+    /// The same as PostgreSQL's programs see it.
+    inner_side: PathBuf,
     pub(super) container: Option<Container>,
     owner: (u32, u32),
     cluster: ClusterId,
@@ -43,14 +46,22 @@ pub(super) struct Postmaster {
 impl Directory {
     /// `installation` must be valid.
     pub(super) async fn find(installation: &Installation, cluster: ClusterId) -> Result<Self, Error> {
-        match installation {
-            Installation::Directory { data, .. } => Self::at(Path::new(data), None, cluster),
-            Installation::Container(name) => {
-                let (container, data) = Container::find(name).await?;
-                Ok(Self { container: Some(container), ..Self::at(&data, None, cluster)? })
+        match (installation, Container::find(installation).await?) {
+            (Installation::Bridged(bridged), Some(container)) => {
+                Self::bridged(bridged, container, cluster).await
             }
-            Installation::MySql => Err(Error::Refused("this is no PostgreSQL".into())),
-            Installation::Unit(unit) => {
+            (_, Some(container)) => {
+                let (outer, inner_side) = (
+                    Self::at(&container.outer_data, None, cluster)?,
+                    container.data.with_added_extension("stead"),
+                );
+                Ok(Self { container: Some(container), inner_side, ..outer })
+            }
+            (Installation::Directory { data, .. }, None) => Self::at(Path::new(data), None, cluster),
+            (Installation::MySql | Installation::Container(_) | Installation::Bridged(_), None) => {
+                Err(Error::Refused("this is no PostgreSQL".into()))
+            }
+            (Installation::Unit(unit), None) => {
                 let (version, name) = cluster_of_unit(unit).expect("it was checked");
                 let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
                 let data = print(Command::new("pg_conftool").args(arguments)).await?;
@@ -59,6 +70,13 @@ impl Directory {
                 Self::at(Path::new(&data), Some(user), cluster)
             }
         }
+    }
+
+    async fn bridged(bridged: &Bridged, container: Container, cluster: ClusterId) -> Result<Self, Error> {
+        let (owner, side) = (container.owner().await?, make_directory(bridged, 0o700)?);
+        chown(&side, Some(owner.0), Some(owner.1)).map_err(Error::at(&side))?;
+        let (data, inner_side) = (container.outer_data.clone(), MOUNTED_AT.into());
+        Ok(Self { data, side, inner_side, container: Some(container), owner, cluster, known: 0.into() })
     }
 
     /// Programs will run as the owner of the parent directory. If `user` is given, or `data` belongs to a user
@@ -76,7 +94,15 @@ impl Directory {
             return Err(Error::MountPoint(data));
         }
         let side = data.with_added_extension("stead");
-        Ok(Self { data, side, container: None, owner: (owner.uid(), owner.gid()), cluster, known: 0.into() })
+        Ok(Self {
+            data,
+            inner_side: side.clone(),
+            side,
+            container: None,
+            owner: (owner.uid(), owner.gid()),
+            cluster,
+            known: 0.into(),
+        })
     }
 
     /// A command of PostgreSQL's user. Outside a container, `programs` has those without a path.
@@ -98,7 +124,7 @@ impl Directory {
     /// [`Self::data`] and [`Self::side`] as these commands see them.
     pub(super) fn inner_paths(&self) -> [PathBuf; 2] {
         let data = self.container.as_ref().map_or(&self.data, |container| &container.data);
-        [data.clone(), data.with_added_extension("stead")]
+        [data.clone(), self.inner_side.clone()]
     }
 
     pub(super) fn inspect(&self) -> Result<Data, Error> {
@@ -166,7 +192,7 @@ pub(crate) fn programs_of(installation: &Installation) -> PathBuf {
     let version = match installation {
         Installation::Directory { programs, .. } => return programs.into(),
         Installation::Unit(unit) => cluster_of_unit(unit).map(|(version, _)| version),
-        Installation::Container(_) | Installation::MySql => {
+        Installation::Container(_) | Installation::Bridged(_) | Installation::MySql => {
             let all = fs::read_dir(PACKAGES).into_iter().flatten().flatten();
             all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).max()
         }

@@ -5,7 +5,6 @@
 
 mod actions;
 mod backup;
-mod container;
 mod diagnosis;
 mod directory;
 mod scripts;
@@ -19,8 +18,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
-use stead_proto::features::database::relay::role_of;
-use stead_proto::features::database::spec::{DatabaseSpec, Installation};
+use stead_proto::features::database::bridge::Network;
+use stead_proto::features::database::relay::{address_for_copies, address_of_sessions, role_of};
+use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
 use stead_proto::features::database::{Data, Local, Server, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
@@ -49,6 +49,7 @@ pub(super) struct Postgres {
     directory: Directory,
     programs: PathBuf,
     unit: Option<String>,
+    network: Option<Network>,
     platform: String,
     role: String,
     password: Arc<Password>,
@@ -83,14 +84,16 @@ impl Postgres {
                 directory.data
             )));
         }
-        let (role, port) = (role_of(me), spec.port);
+        let (role, port, network) = (role_of(me), spec.port, spec.installation.network());
+        let host = address_for_copies(Engine::Postgres, network);
         let conninfo = format!(
-            "host=127.0.0.1 port={port} user={role} application_name={role} passfile={passfile} sslmode=disable gssencmode=disable"
+            "host={host} port={port} user={role} application_name={role} passfile={passfile} sslmode=disable gssencmode=disable"
         );
         let mut postgres = Self {
             directory,
             programs,
             unit: if let Installation::Unit(unit) = &spec.installation { Some(unit.clone()) } else { None },
+            network,
             platform: String::new(),
             role,
             password,
@@ -150,7 +153,8 @@ impl Postgres {
             other => other?,
         };
         if self.unsafe_setting.as_ref().is_none_or(|(at, _)| at.elapsed() >= CHECK_SETTINGS_EVERY) {
-            let advice = self.query(sql::UNSAFE_SETTING, self.patience).await?;
+            let advice =
+                self.query(&sql::unsafe_setting(address_of_sessions(self.network)), self.patience).await?;
             self.unsafe_setting = Some((Instant::now(), Some(advice).filter(|text| !text.is_empty())));
         }
         let has_password = read_text(&self.directory.side.join("password")) == Some(self.password_file());
@@ -165,7 +169,7 @@ impl Postgres {
         if let Some(address) =
             self.address().filter(|_| matches!(server, Server::Writable(_)) && self.bypass.is_due())
         {
-            let sessions = self.query(sql::WRITERS, self.patience).await?;
+            let sessions = self.query(&sql::writers(self.network), self.patience).await?;
             block_in_place(|| self.bypass.sample(&sessions, address));
         }
         Ok(server)
@@ -223,13 +227,8 @@ impl Postgres {
             .ok_or(Error::Version { needed: "PostgreSQL 13 or later", found: version })?;
         let library = match print(self.command("/usr/bin/getconf").arg("GNU_LIBC_VERSION")).await {
             Ok(library) => library,
-            // The scripts need GNU's programs.
-            Err(error) if self.directory.container.is_some() => {
-                return Err(Error::Refused(format!(
-                    "the image must be based on Debian, not on Alpine ({error})"
-                )));
-            }
-            Err(_) => "no glibc".into(),
+            Err(Error::Refused(_) | Error::Start(_)) => "no glibc".into(),
+            Err(error) => return Err(error),
         };
         Ok(bounded_text(&format!("PostgreSQL {major} on {} with {library}", std::env::consts::ARCH)))
     }

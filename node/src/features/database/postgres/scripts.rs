@@ -5,17 +5,26 @@
 //! **Invariant.** One runs at a time, even if an earlier agent has left one behind. Data is replaced only by a
 //! complete copy, and `$SIDE/damaged` exists whenever an interruption would leave the directory unusable.
 //!
-//! `sync` gets `-d`, because that of uutils would otherwise flush every file system.
+//! They use only what BusyBox has too, for Alpine's images; `PRINT_LOG` needs GNU's tar. `sync` gets `-d`, because that of uutils
+//! would otherwise flush every file system.
 
 /// Takes the lock, and runs the script in `$0`.
 pub(super) const LOCKED: &str = r#"
 umask 077
 mkdir -p "$SIDE"
-exec flock --verbose --timeout 1 --close "$SIDE/lock" sh -ec "$0""#;
+exec 9> "$SIDE/lock"
+flock -n 9 || { sleep 1; flock -n 9; } || { echo "an earlier operation still holds $SIDE/lock" >&2; exit 1; }
+sh -ec "$0" 9>&-
+exit"#;
 
 /// Reads the password file from the standard input.
 pub(super) const STORE_PASSWORD: &str =
     r#"cat > "$SIDE/password.new"; mv "$SIDE/password.new" "$SIDE/password""#;
+
+/// The official image allows replication only from the container itself. `$TEXT` is the relay's address.
+pub(super) const ALLOW_COPIES: &str = r#"
+rule="host replication +stead_copy $TEXT/32 scram-sha-256 # stead"
+grep -qxF "$rule" "$DATA/pg_hba.conf" || { printf '\n%s\n' "$rule" >> "$DATA/pg_hba.conf"; sync -d "$DATA/pg_hba.conf"; }"#;
 
 pub(super) const START_READ_ONLY: &str = r#"touch "$DATA/standby.signal"; sync -d "$DATA""#;
 
@@ -41,27 +50,31 @@ pub(super) const LOG_IN: &str = r#"psql -XwqAt --dbname "$TEXT dbname=postgres" 
 pub(super) const OWN_SETTINGS: &str = r#"
 export own='^\s*(\w*(command|librar|file|director|path|include|provider|archive_|[.])|ssl)'
 export safe="^\s*(unix_socket_directories\b|shared_preload_libraries\s*=\s*'?[a-z0-9_, ]*'?\s*(#.*)?\$)"
+add_missing='for file; do
+    [ ! -f "$file" ] || [ -e "$0/$file" ] || [ -L "$0/$file" ] || { mkdir -p "$0/${file%/*}"; cp "$file" "$0/$file"; }
+done'
 if [ ! -e "$SIDE/damaged" ]; then
     rm -rf "$SIDE/own"
     mkdir "$SIDE/own"
-    [ ! -d "$DATA" ] || (cd "$DATA"; find . -name '*.conf' -xtype f -exec cp --parents -t "$SIDE/own" {} +)
+    [ ! -d "$DATA" ] || (cd "$DATA"; find . -name '*.conf' -exec sh -ec "$add_missing" "$SIDE/own" {} +)
     [ -e "$DATA/stead.epoch" ] || rm -f "$SIDE/own/pg_hba.conf" "$SIDE/own/pg_ident.conf"
 fi
 own_settings() (
     mkdir -p "$SIDE/own"
     cd "$1"
-    find . -name '*.conf' ! -type d -exec sh -ec 'for file; do
+    find . -name '*.conf' ! -type d -exec sh -ec 'lines() { grep -aiE "$@" || [ $? = 1 ]; }; for file; do
         case $file in
         ./pg_hba.conf | ./pg_ident.conf) cat "$SIDE/own/$file" 2> /dev/null || cat "$file" ;;
         *)
-            sed -E -e "/$safe/Ib" -e "/$own/Id" -e "/^\$/d" "$file"
-            echo
-            [ ! -e "$SIDE/own/$file" ] || sed -E -e "/$safe/Id" -e "/$own/I!d" "$SIDE/own/$file" ;;
+            lines -v -e "$own" -e "^\$" "$file"
+            lines -e "$safe" "$file"
+            [ ! -e "$SIDE/own/$file" ] || lines -e "$own" "$SIDE/own/$file" | lines -v -e "$safe" ;;
         esac > "$SIDE/merged"
-        sync -d "$SIDE/merged"
-        mv -T "$SIDE/merged" "$file"
+        [ ! -L "$file" ] || rm "$file"
+        mv "$SIDE/merged" "$file"
+        sync -d "$file"
     done' sh {} +
-    tar -cC "$SIDE/own" . | tar -x --skip-old-files
+    (here=$PWD; cd "$SIDE/own"; find . -type f -exec sh -ec "$add_missing" "$here" {} +)
     cat >> postgresql.auto.conf
 )"#;
 
@@ -75,7 +88,7 @@ sync -d "$DATA/postgresql.auto.conf" "$DATA"
 rm "$SIDE/damaged"
 sync -d "$SIDE""#;
 
-/// The old data gets the name `$KEEP`.
+/// One of the next two follows. They give the old data the name `$KEEP`.
 pub(super) const COPY: &str = r#"
 cd "$SIDE"
 rm -rf new old
@@ -83,14 +96,30 @@ trap 'rm -rf new' EXIT
 pg_basebackup --no-password --dbname "$TEXT" --slot "$ROLE" --pgdata new --checkpoint fast --progress --no-manifest < /dev/null
 own_settings new
 touch new/standby.signal
-sync -d new/postgresql.auto.conf new
+sync -d new/postgresql.auto.conf new"#;
+
+pub(super) const REPLACE: &str = r#"
 [ ! -e "$DATA" ] || mv -T "$DATA" "$KEEP"
 mv -T new "$DATA"
 sync -d . "$DATA/.."
 rm -f damaged
 sync -d ."#;
 
-pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password"; sync -d "$DATA""#;
+/// For a data directory that is a mount point.
+pub(super) const REPLACE_CONTENT: &str = r#"
+move() { find "$1" -mindepth 1 -maxdepth 1 ! -name lost+found -exec sh -ec 'mv "$@" "$0"' "$2" {} +; sync -f "$2"; }
+touch damaged
+sync -d .
+mkdir "$KEEP"
+move "$DATA" "$SIDE/$KEEP"
+move new "$DATA"
+rm damaged
+sync -d ."#;
+
+pub(super) const RELEASE: &str = r#"
+! grep -qs ' # stead$' "$DATA/pg_hba.conf" || sed -i '/ # stead$/d' "$DATA/pg_hba.conf"
+rm -f "$DATA/standby.signal" "$SIDE/password"
+sync -d "$DATA""#;
 
 /// This and the next print `$TEXT` and a tar archive. They change nothing, and take no lock.
 pub(super) const PRINT_BASE: &str = r#"

@@ -3,8 +3,10 @@
 //! **Invariant.** Only numbers and Base64 from other servers become part of a statement.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use serde::Deserialize;
+use stead_proto::features::database::bridge::Network;
 use stead_proto::features::database::relay::{node_of_role, role_of};
 use stead_proto::features::database::{Awaited, Position, Sender, Server, Standby, Verifier, Writable};
 use stead_proto::id::NodeId;
@@ -37,8 +39,7 @@ prepare look as select json_build_object(
 
 pub(super) const LOOK: &str = "execute look";
 
-/// The first setting that breaks a guarantee, if any.
-pub(super) const UNSAFE_SETTING: &str = "
+const UNSAFE_SETTING: &str = "
 select advice from (values
   (exists (select from pg_hba_file_rules where type like 'host%' and auth_method in ('trust', 'ident') and
     case when netmask ~ '^[0-9.]+$' then inet '127.0.0.1' & netmask::inet = address::inet & netmask::inet else netmask is null end),
@@ -56,8 +57,8 @@ select advice from (values
   (exists (select from pg_tablespace where spcname !~ '^pg_'), 'tablespaces cannot be copied; move their tables to pg_default')
 ) checks (fails, advice) where fails limit 1";
 
-/// For `Bypass::sample`. Administrators, copies and monitoring have reasons to connect directly.
-pub(super) const WRITERS: &str = "
+/// Administrators, copies and monitoring have reasons to connect directly.
+const WRITERS: &str = "
 select string_agg(usename || ':' || client_port, ',') from pg_stat_activity join pg_roles on pg_roles.oid = usesysid
 where backend_type = 'client backend' and not rolsuper and not rolreplication and not pg_has_role(usesysid, 'pg_read_all_stats', 'member')";
 
@@ -128,6 +129,23 @@ impl Look {
             senders: self.senders.iter().filter_map(sender).collect(),
         })
     }
+}
+
+/// The first setting that breaks a guarantee, if any. The relay's sessions come `from` that address.
+pub(super) fn unsafe_setting(from: Ipv4Addr) -> String {
+    UNSAFE_SETTING.replace("127.0.0.1", &from.to_string())
+}
+
+/// For `Bypass::sample`. In a container, the application is often a superuser, and only its address tells it.
+pub(super) fn writers(network: Option<Network>) -> String {
+    network.map_or(WRITERS.into(), |network| {
+        format!(
+            "select string_agg(usename || ':', ',') from pg_stat_activity where backend_type = 'client backend'
+               and client_addr not in ('{}', '{}', '127.0.0.1', '::1')",
+            network.gateway(),
+            network.database()
+        )
+    })
 }
 
 /// The value of `synchronous_standby_names`.

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use stead_proto::features::files::brake::Contents;
+use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::features::files::{FilePath, RESERVED};
-use tokio::process::Command;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -75,10 +75,10 @@ pub(super) struct Connection<'a> {
 
 impl Database {
     /// The error completes a sentence that begins with the path of the directory.
-    pub(super) fn open(path: &str) -> Result<Self, Unusable> {
-        let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+    pub(super) fn open(spec: &FilesSpec) -> Result<Self, Unusable> {
+        let (directory, name) = spec.path.rsplit_once('/').unwrap_or_default();
         Ok(Self {
-            tree: Tree::open(Path::new(directory))?,
+            tree: Tree::open(Path::new(directory), spec.intake)?,
             directory: directory.into(),
             name: name.into(),
             copied: None,
@@ -193,18 +193,15 @@ impl Database {
     }
 
     fn start<'a>(&self, runtime: &'a Runtime, file: &str) -> io::Result<Connection<'a>> {
-        let (mut command, (user, group), _entered) =
-            (Command::new("sqlite3"), self.tree.owner, runtime.enter());
-        command.arg(file).uid(user).gid(group).current_dir(&self.directory);
-        command.env_clear().env("PATH", "/usr/bin:/bin");
-        let session = Session::open_sqlite(command).map_err(|_| {
-            let is_installed = ["/usr/bin/sqlite3", "/bin/sqlite3"].iter().any(|path| Path::new(path).exists());
-            let why = match is_installed {
-                true => format!("the owner of {} cannot enter a directory above it, which SQLite needs. Move it elsewhere", self.directory),
-                false => "cannot run sqlite3. Install it: apt-get install sqlite3".into(),
-            };
-            io::Error::new(io::ErrorKind::NotFound, why)
-        })?;
+        let (mut command, _entered) =
+            (self.tree.command(self.directory.as_ref(), "sqlite3"), runtime.enter());
+        // Only with more rights than the application's does a link matter. SQLite before 3.31 lacks the option.
+        let is_privileged = self.tree.owner.0 == 0 || command.as_std().get_program() != "sqlite3";
+        command.args(is_privileged.then_some("-nofollow")).arg(file);
+        let missing = |_| {
+            io::Error::new(io::ErrorKind::NotFound, "cannot run sqlite3. Install it: apt-get install sqlite3")
+        };
+        let session = Session::open_sqlite(command).map_err(missing)?;
         Ok(Connection { runtime, session: Some(session) })
     }
 }

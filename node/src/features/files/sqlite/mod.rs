@@ -134,7 +134,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             begun.unwrap_or_else(|| Sending::new(handover, clock::now()))
         });
         // A deployment may have replaced the directory.
-        let opened = Database::open(path).map(|database| match copy.take() {
+        let opened = Database::open(&job.spec).map(|database| match copy.take() {
             Some(copy) if copy.database.tree.is_same(&database.tree) => copy,
             Some(_) | None => LocalCopy::open(database, home.into()),
         });
