@@ -1,8 +1,9 @@
 //! Checks a site against its providers and DNS services, for `deploy`, `init` and `apply --check`.
 //!
-//! **Invariant.** Nothing is changed, and every token that could not be tested is reported as untested.
+//! **Invariant.** Only [`live`] changes anything, and every token that could not be tested is reported as untested.
 
 mod advice;
+pub(crate) mod live;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _};

@@ -4,16 +4,16 @@ mod data;
 mod servers;
 
 use super::shared::change::{confirm, done, failure, finish, submit};
-use super::shared::session::{Global, Session, on_runtime, state};
+use super::shared::session::{Global, Session, block_on, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::features::firewall::trial as firewall_trial;
 use crate::json::Document;
 use crate::output::{Output, note};
-use crate::preflight;
+use crate::preflight::{self, live::LiveTest};
 use crate::site_file::{SiteFile, write};
 use crate::submit::SubmitError;
-use crate::words::list;
+use crate::words::{list, terminal_safe};
 use clap::Args;
 use serde::Serialize;
 use servers::Servers;
@@ -40,6 +40,7 @@ says what it could not check, and applies the file.
 
 Examples:
   stead apply site.toml --check     # only show what would change
+  stead apply site.toml --check --live
   stead apply site.toml
   stead apply site.toml --base 7    # refuse if the site has changed since version 7
 
@@ -53,6 +54,9 @@ pub(super) struct ApplyArgs {
     /// Check the file, show what would change, and change nothing
     #[arg(long)]
     check: bool,
+    /// With --check: write, read and delete a test record at each DNS service, and order each certificate for a trial
+    #[arg(long, requires = "check")]
+    live: bool,
     /// The version that the file is based on; refused if there is a newer one [default: the newest]
     #[arg(long, value_name = "VERSION")]
     base: Option<u64>,
@@ -83,6 +87,8 @@ struct Checked {
     warnings: Vec<String>,
     /// Hints: untested tokens, tokens with more rights than needed, a suitable driver.
     notes: Vec<String>,
+    /// The results of `--live`.
+    live: Vec<LiveTest>,
 }
 
 impl Document for Checked {
@@ -104,16 +110,23 @@ impl Document for Supplied {
 
 pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let file = SiteFile::load(&args.file).map_err(Failure::Problems)?;
-    if args.check && !Session::has_mesh(global) {
-        return check_offline(output, args, &file);
+    if !args.check {
+        return on_runtime(Session::open(global, *output)?, async |session| {
+            apply(session, args, &file).await
+        });
     }
-    on_runtime(Session::open(global, *output)?, async |session| apply(session, args, &file).await)
+    let testing = async { Ok::<_, Failure>(preflight::live::run(&file.site, &args.file).await) };
+    let live = if args.live { block_on(testing)?? } else { Vec::new() };
+    let exit = if live.iter().all(|test| test.passed) { Exit::Ok } else { Exit::Degraded };
+    if Session::has_mesh(global) {
+        on_runtime(Session::open(global, *output)?, async |session| check(session, args, &file, live).await)?;
+    } else {
+        check_offline(output, args, &file, live)?;
+    }
+    Ok(exit)
 }
 
 async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
-    if args.check {
-        return check(session, args, file).await;
-    }
     session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
@@ -167,7 +180,12 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     }
 }
 
-async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+async fn check(
+    session: &Session,
+    args: &ApplyArgs,
+    file: &SiteFile,
+    live: Vec<LiveTest>,
+) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let newest = agreement.state();
@@ -195,15 +213,21 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         diff: newest.map(|state| difference(state, args, file)).unwrap_or_default(),
         warnings,
         notes,
+        live,
     };
     session.output.document(&checked, render)?;
     Ok(Exit::Ok)
 }
 
 /// `apply --check` of a valid file, without a mesh to compare it with.
-fn check_offline(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+fn check_offline(
+    output: &Output,
+    args: &ApplyArgs,
+    file: &SiteFile,
+    live: Vec<LiveTest>,
+) -> Result<Exit, Failure> {
     let Findings { warnings, notes } = preflight::check(&file.site, &args.file, &[]);
-    let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes };
+    let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes, live };
     output.document(&checked, render)?;
     Ok(Exit::Ok)
 }
@@ -285,7 +309,18 @@ fn configuration_files(site: &Site) -> BTreeMap<String, String> {
 
 fn render(checked: &Checked) -> String {
     let mut text = compared(checked);
-    for (heading, lines) in [("Warnings", &checked.warnings), ("Notes", &checked.notes)] {
+    let result = |test: &LiveTest| {
+        format!(
+            "{}: {}. {}.",
+            test.what,
+            if test.passed { "passed" } else { "FAILED" },
+            terminal_safe(test.text.trim_end_matches('.'))
+        )
+    };
+    let live = Vec::from_iter(checked.live.iter().map(result));
+    for (heading, lines) in
+        [("Live tests", &live), ("Warnings", &checked.warnings), ("Notes", &checked.notes)]
+    {
         if !lines.is_empty() {
             let _ = writeln!(text, "\n{heading}:\n- {}", lines.join("\n- "));
         }

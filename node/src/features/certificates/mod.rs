@@ -16,6 +16,7 @@ mod revoker;
 #[cfg(test)]
 mod tests;
 mod token;
+pub mod trial;
 mod x509;
 
 pub(crate) use token::TokenUses;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use stead_proto::features::certificates::spec::CertificateSpec;
 use stead_proto::limits::CERTIFICATE_NAMES_MAX;
 
 use super::account::{Account, base64};
@@ -30,13 +31,36 @@ const COMPLETION_MAX: Duration = Duration::from_secs(10 * 60);
 const POLL_MIN: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(15);
 
+/// For whom an order is placed: an agent, or an operator's trial.
+pub(super) trait Customer {
+    fn spec(&self) -> &CertificateSpec;
+    /// Fails if the order should end.
+    fn wait(&self, time: Duration) -> Result<(), Error>;
+    /// Both changes can be repeated.
+    fn change(&self, challenge: &Challenge, change: TextChange) -> Result<(), Failure>;
+}
+
 /// A registered account at work for one certificate.
 pub(super) struct Client<'a> {
-    pub(super) job: &'a Job,
+    pub(super) job: &'a dyn Customer,
     pub(super) ca: &'a mut Ca,
     pub(super) account: Account,
     /// Lists the challenges that may be published.
     pub(super) challenges_file: PathBuf,
+}
+
+impl Customer for Job {
+    fn spec(&self) -> &CertificateSpec {
+        &self.spec
+    }
+
+    fn wait(&self, time: Duration) -> Result<(), Error> {
+        self.pause(time)
+    }
+
+    fn change(&self, challenge: &Challenge, change: TextChange) -> Result<(), Failure> {
+        self.change_challenge(challenge, change)
+    }
 }
 
 impl Client<'_> {
@@ -61,7 +85,7 @@ impl Client<'_> {
 
     /// Continues an order from whichever step it has reached.
     pub(super) fn complete(&mut self, url: &str, key_pem: &str) -> Result<Pair, Error> {
-        let (order, names) = (self.authorize(url)?, &self.job.spec.names);
+        let (order, names) = (self.authorize(url)?, &self.job.spec().names);
         if order.field("/status")? == "ready" {
             let request = x509::request(key_pem, names).ok_or(Error::Key)?;
             self.post(order.field("/finalize")?, Some(&json!({ "csr": base64(request) })))?;
@@ -97,7 +121,7 @@ impl Client<'_> {
             }
             // The name goes into requests to the DNS service.
             let domain = authorization.field("/identifier/value")?;
-            if !self.job.spec.names.iter().any(|name| name.trim_start_matches("*.") == domain) {
+            if !self.job.spec().names.iter().any(|name| name.trim_start_matches("*.") == domain) {
                 return Err(Error::Malformed("name"));
             }
             let challenge =
@@ -118,11 +142,11 @@ impl Client<'_> {
     }
 
     fn publish(&self, records: &[Challenge]) -> Result<(), Error> {
-        let dns = &self.job.spec.dns;
+        let dns = &self.job.spec().dns;
         let earlier: Vec<Challenge> = files::load(&self.challenges_file);
         let earlier = earlier.iter().filter(|record| !records.contains(record)).take(CERTIFICATE_NAMES_MAX);
         files::store(&self.challenges_file, &records.iter().chain(earlier).collect::<Vec<_>>())?;
-        let add = || records.iter().try_for_each(|record| self.job.change_challenge(record, TextChange::Add));
+        let add = || records.iter().try_for_each(|record| self.job.change(record, TextChange::Add));
         add().map_err(|failure| Error::Dns(failure.to_string()))?;
         let servers = NameServers::find(dns).map_err(|error| Error::Dns(error.to_string()))?;
         let (begun, mut added) = (Instant::now(), Instant::now());
@@ -131,7 +155,7 @@ impl Client<'_> {
                 &record.visibility(&servers).map_err(|error| Error::Dns(error.to_string()))?,
                 begun.elapsed(),
             )? {
-                self.job.pause(poll_interval(begun))?;
+                self.job.wait(poll_interval(begun))?;
                 if added.elapsed() > REPUBLISH_EVERY {
                     added = Instant::now();
                     if let Err(Failure::Refused(why)) = add() {
@@ -140,7 +164,7 @@ impl Client<'_> {
                 }
             }
         }
-        self.job.pause(if dns.service == "rfc2136" { Duration::ZERO } else { ANYCAST_DELAY })
+        self.job.wait(if dns.service == "rfc2136" { Duration::ZERO } else { ANYCAST_DELAY })
     }
 
     /// Reads an order or an authorization until its status is none of `waiting`.
@@ -158,9 +182,8 @@ impl Client<'_> {
                     ));
                 }
             }
-            self.job.pause(
-                Duration::from_secs(reply.retry_after_s).clamp(poll_interval(begun), COMPLETION_MAX),
-            )?;
+            self.job
+                .wait(Duration::from_secs(reply.retry_after_s).clamp(poll_interval(begun), COMPLETION_MAX))?;
         }
         Err(Error::Late)
     }
@@ -171,9 +194,9 @@ impl Client<'_> {
 }
 
 /// Deletes the challenges that `file` lists. Those that cannot be deleted stay listed for the next order.
-fn delete_challenges(job: &Job, file: &Path) {
+fn delete_challenges(job: &dyn Customer, file: &Path) {
     let mut records: Vec<Challenge> = files::load(file);
-    records.retain(|record| job.change_challenge(record, TextChange::Delete).is_err());
+    records.retain(|record| job.change(record, TextChange::Delete).is_err());
     if let Err(error) = files::store(file, &records) {
         tracing::debug!(%error, "cannot note that the DNS challenges are deleted");
     }
