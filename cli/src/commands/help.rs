@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory as _};
 
 /// The groups, in the order of the help.
 const GROUPS: [(&str, &[&str]); 9] = [
-    ("Start", &["demo", "deploy", "init"]),
+    ("Start", &["demo", "protect", "deploy", "init"]),
     ("Inspect", &["status", "watch", "why", "doctor", "away", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
     ("Configure", &["apply", "sync", "site", "notify", "firewall", "database", "files", "backup"]),

@@ -28,6 +28,7 @@ mod metrics;
 mod move_endpoint;
 mod nodes;
 mod operator;
+mod protect;
 mod recover;
 mod remove;
 mod report;
@@ -68,6 +69,7 @@ enum Command {
     Agent(agent::AgentArgs),
     Demo(demo::DemoArgs),
     SampleSite(demo::SampleSiteArgs),
+    Protect(protect::ProtectArgs),
     Deploy(DeployArgs),
     Forwarder(companions::ForwarderArgs),
     Relay(companions::RelayArgs),
@@ -135,6 +137,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Agent(args) => agent::run(args, output),
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
+        Command::Protect(args) => protect::run(args, global, output),
         Command::Deploy(args) => deploy::run(args, global, output),
         Command::Forwarder(_) => companions::run("forwarder", stead_node::features::forwarding::run),
         Command::Relay(_) => companions::run("relay", stead_node::features::database::relay::run),

@@ -45,7 +45,10 @@ fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn current(facts: &Facts<'_>) -> Vec<Finding> {
     let mesh = view::mesh(facts.agreement);
-    let (_, problems) = view::advice::problems(&mesh, facts.agreement);
+    let (_, mut problems) = view::advice::problems(&mesh, facts.agreement);
+    if view::unfinished::is_being_protected(facts.state) {
+        problems.push("`stead protect` has not finished. Run it again.".into());
+    }
     problems
         .iter()
         .map(|text| Finding::blocking("status", text, "See `stead status`.").due(facts.now_unix_ms))

@@ -17,7 +17,7 @@ mod program;
 mod server;
 mod serving;
 mod settle;
-mod targets;
+pub(super) mod targets;
 mod tokens;
 mod upgrade;
 mod upgrader;

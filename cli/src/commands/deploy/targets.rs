@@ -37,11 +37,7 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
     wanted.extend(of(&args.learners, Role::Learner));
     let mut targets: Vec<Target> = Vec::new();
     for (text, role) in wanted {
-        let (given, destination) = match text.split_once('=') {
-            Some((name, destination)) => (Some(name), destination),
-            None => (None, text.as_str()),
-        };
-        let name = name_of(given, destination)?;
+        let (name, destination) = name_and_destination(&text)?;
         if let Some(other) =
             targets.iter().find(|other| other.name == name || other.destination == destination)
         {
@@ -53,11 +49,11 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
         let address = match args.addresses.iter().find(|(known, _)| *known == name) {
             Some((_, address)) => address.clone(),
             None => with_port(
-                &ssh.hostname(destination).await.map_err(|error| Failure::Failed(error.to_string()))?,
+                &ssh.hostname(&destination).await.map_err(|error| Failure::Failed(error.to_string()))?,
             ),
         };
         let resolved = resolve(&address).await;
-        targets.push(Target { name, role, destination: destination.into(), address, resolved });
+        targets.push(Target { name, role, destination, address, resolved });
     }
     if let Some((name, _)) =
         args.addresses.iter().find(|(name, _)| targets.iter().all(|target| target.name != *name))
@@ -65,6 +61,12 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
         return Err(Failure::Usage(format!("--address names {name}, which is not one of the servers")));
     }
     Ok(targets)
+}
+
+/// Reads `[NAME=]DESTINATION`.
+pub(crate) fn name_and_destination(text: &str) -> Result<(Name, String), Failure> {
+    let (given, destination) = text.split_once('=').map_or((None, text), |(name, rest)| (Some(name), rest));
+    Ok((name_of(given, destination)?, destination.into()))
 }
 
 async fn resolve(address: &str) -> Option<SocketAddr> {
@@ -154,9 +156,10 @@ impl ExistingMesh {
 
 /// The local directory of the mesh's files.
 pub(crate) fn directory(args: &DeployArgs) -> Result<PathBuf, Failure> {
-    if let Some(out) = &args.out {
-        return Ok(out.clone());
-    }
+    args.out.clone().map_or_else(default_directory, Ok)
+}
+
+pub(crate) fn default_directory() -> Result<PathBuf, Failure> {
     let home = config_home(|name| std::env::var_os(name))
         .ok_or_else(|| Failure::Usage("$HOME is not set: add --out DIR".into()))?;
     Ok(home.join(DEPLOYED))

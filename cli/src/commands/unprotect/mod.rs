@@ -17,6 +17,7 @@ use crate::words::list;
 use clap::Args;
 use serde::Serialize;
 use std::time::{Duration, Instant};
+use stead_deploy::servers::application::{Afterwards, remove_overrides};
 use stead_deploy::servers::{Host, RemoteError, leaving, steps};
 use stead_node::dns::NameServers;
 use stead_proto::id::Name;
@@ -105,6 +106,9 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
     confirm(&question, args.yes).await?;
     gather(session, state, kept).await?;
     let addresses = release(session, state, &host).await?;
+    progress::during("restarting containers", remove_overrides(&host, Afterwards::Start))
+        .await
+        .map_err(failed)?;
 
     steps::uninstall(&host).await.map_err(failed)?;
     for command in &addresses {
@@ -116,8 +120,9 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
     }
     result.removed_from.push(kept.name.to_string());
     for (member, host) in &others {
-        match progress::during(&format!("removing stead from {}", member.name), steps::uninstall(host)).await
-        {
+        let removing =
+            async { remove_overrides(host, Afterwards::Leave).await.and(steps::uninstall(host).await) };
+        match progress::during(&format!("removing stead from {}", member.name), removing).await {
             Ok(()) => result.removed_from.push(member.name.to_string()),
             Err(error) => {
                 result.next_steps.insert(0, format!("Remove stead from {} by hand: {error}", member.name))
@@ -191,7 +196,7 @@ async fn release(session: &Session, state: &State, host: &Host) -> Result<Vec<St
     {
         addresses.extend(leaving::address_command(host, spec.address).await.map_err(failed)?);
     }
-    for spec in state.site.databases.values() {
+    for spec in state.site.databases.values().filter(|spec| spec.installation.bridged().is_none()) {
         leaving::prepare_database_port(host, spec).await.map_err(failed)?;
     }
     let Site { charter, guard, certificates, configuration, .. } = state.site.clone();

@@ -92,6 +92,13 @@ pub(super) fn next_steps(state: &State, kept: &Member) -> Vec<String> {
         ));
     }
     for (name, spec) in &site.databases {
+        if let Some(bridged) = spec.installation.bridged() {
+            steps.push(format!(
+                "Delete {} on {server}. It may have earlier data of the database {name}.",
+                bridged.directory()
+            ));
+            continue;
+        }
         steps.push(format!(
             "Point the application to the own port of the database {name}. Until then systemd passes port {port} on; afterwards run \
              `systemctl disable --now database-port-{port}.socket`.",

@@ -9,9 +9,18 @@ use stead_proto::state::State;
 pub(crate) const INTERIM_SITE: &str =
     "# An interim version of `stead deploy`. It lacks a part of your site file, such as the firewall.\n";
 
+/// The same for `stead protect`.
+pub(crate) const PROTECT_SITE: &str =
+    "# An interim version of `stead protect`. Run that command again to go on.\n";
+
 /// Whether the first deployment has not yet applied the whole site file.
 pub(crate) fn is_interim(state: &State) -> bool {
     state.site_history.last().is_some_and(|newest| newest.text.starts_with(INTERIM_SITE))
+}
+
+/// For `stead away`, because `stead protect` waits for a healthy mesh on its way.
+pub(crate) fn is_being_protected(state: &State) -> bool {
+    state.site_history.last().is_some_and(|newest| newest.text.starts_with(PROTECT_SITE))
 }
 
 pub(crate) fn interim_site(agreement: &Agreement<'_>) -> Option<String> {

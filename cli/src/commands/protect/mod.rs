@@ -1,0 +1,351 @@
+//! `stead protect`: makes a running server redundant, without a change of the operator's files.
+//!
+//! ```text
+//! survey ─▶ plan ─▶ site.toml ─▶ steps: deploy, sync, databases, backups, DNS, drill, away
+//! ```
+//!
+//! **Invariant.** Nothing is changed before the operator has seen what is not covered. From then on site.toml decides, so he
+//! can edit it, and run the same command again.
+
+mod compose;
+mod containers;
+mod images;
+mod native;
+mod output;
+mod overrides;
+mod plan;
+mod questions;
+mod site_text;
+mod stages;
+mod steps;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+use super::deploy::targets::{context_file, default_directory, name_and_destination};
+use super::shared::change::confirm;
+use super::shared::session::{Global, Session, ms, settled_state};
+use crate::agreement::Agreement;
+use crate::exit::{Exit, Failure};
+use crate::output::{Output, note};
+use crate::site_file::SiteFile;
+use crate::words::{hex, size};
+use crate::{file, progress};
+use clap::Args;
+use output::{Protected, Shown};
+use overrides::Managed;
+use plan::{Fate, Plan};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use site_text::{HEADER, TOKEN_FILE};
+use stages::Stage;
+use std::path::PathBuf;
+use std::time::Instant;
+use stead_deploy::servers::{self, Host, Ssh, application};
+use steps::{AGAIN, Server, Steps};
+use survey::Survey;
+
+const PASSWORD_FILE: &str = "backup.password";
+/// Beside three copies of the data: a database's log, images and packages.
+const SPARE_KB: u64 = 5 << 20;
+
+/// Put a running site on two servers, with backups and failover
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+It reads what runs on the server, and shows every place that holds data: how stead would copy it, or that it is not covered. After your
+yes it writes site.toml, installs stead, copies the code and the data to the empty standby, proves a backup, adds the standby to the
+domain, and runs a drill. It edits none of your files. Containers are restarted once.
+
+Save the token of your DNS service as dns.token first. If the command is interrupted, the site keeps running: run it again.
+`stead unprotect` undoes it.
+
+The exit code is 0 if the site can be left alone, and 3 if something is left for you to do. With --check it is 0 if everything would be
+covered.
+
+Examples:
+  stead protect root@old --check      # what would I lose today? Changes nothing
+  stead protect root@old --standby root@new --witness root@tiny
+  stead protect root@old --standby root@new --witness root@tiny --dns cloudflare --cache redis --yes")]
+pub(super) struct ProtectArgs {
+    /// The ssh destination of the server that has the site; NAME= sets its name
+    #[arg(value_name = "[NAME=]DESTINATION")]
+    server: String,
+    /// An empty server that takes over
+    #[arg(long, value_name = "[NAME=]DESTINATION", required_unless_present = "check")]
+    standby: Option<String>,
+    /// A tiny server that votes, and keeps the DNS token and a backup
+    #[arg(long, value_name = "[NAME=]DESTINATION", required_unless_present = "check")]
+    witness: Option<String>,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    check: bool,
+    /// A name that visitors use, the main one first [default: the web server's, if it has one]
+    #[arg(long = "domain", value_name = "NAME")]
+    domains: Vec<String>,
+    /// The DNS service, such as cloudflare
+    #[arg(long, value_name = "SERVICE")]
+    dns: Option<String>,
+    /// The zone that has the names [default: the registered domain]
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
+    /// For rfc2136, the primary name server
+    #[arg(long, value_name = "ADDRESS")]
+    dns_server: Option<String>,
+    /// A webhook for notifications, such as a topic at ntfy.sh
+    #[arg(long, value_name = "URL")]
+    notify: Option<String>,
+    /// A Compose service or a unit whose data the site can lose, such as a Redis
+    #[arg(long = "cache", value_name = "SERVICE")]
+    caches: Vec<String>,
+    /// Go on although some data is not covered
+    #[arg(long)]
+    allow_uncovered_data: bool,
+    /// The site file to write, or to go on with
+    #[arg(long, value_name = "FILE", default_value = "site.toml")]
+    site: PathBuf,
+    /// The directory for your key and the mesh's files [default: ~/.config/stead/mesh]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// The program to install [default: this one]
+    #[arg(long, value_name = "FILE")]
+    program: Option<String>,
+    /// The ssh command
+    #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
+    ssh: String,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+    /// Read what runs there from this file, for tests
+    #[arg(long, hide = true, requires = "check", conflicts_with = "standby")]
+    survey: Option<PathBuf>,
+}
+
+pub(super) fn run(args: &ProtectArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(protect(args, global, output));
+    runtime.shutdown_background();
+    ended
+}
+
+async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    if let Some(path) = &args.survey {
+        return check(
+            args,
+            output,
+            &Survey::parse(&file::read_text(path).map_err(Failure::Problems)?)?,
+            None,
+        );
+    }
+    let (begun, first) = (Instant::now(), examine(args, &args.server).await?);
+    let standby = match &args.standby {
+        Some(standby) => Some(examine(args, standby).await?),
+        None => None,
+    };
+    let (false, Some(standby), Some(witness)) = (args.check, &standby, &args.witness) else {
+        return check(args, output, &first.survey, standby.as_ref());
+    };
+    let directory = args.out.clone().map_or_else(default_directory, Ok)?;
+    let context = context_file(&directory);
+    let open = || {
+        Ok::<_, Failure>(
+            Session::open(&Global { context: Some(context.clone()), ..global.clone() }, *output)?.patient(),
+        )
+    };
+    let reached = if context.exists() { stage_of(&open()?).await? } else { None };
+    let file = site_file(args, [&first, standby], witness, context.exists()).await?;
+    let variables = [("STEAD_CONTEXT", context.to_string_lossy().into()), ("STEAD_SSH", args.ssh.clone())];
+    let steps = Steps { first: &first, standby, file: &file, path: &args.site, variables };
+    if reached.is_none() {
+        let mut words = vec![args.server.clone()];
+        words.extend(args.standby.iter().cloned().chain(["--witness".into(), witness.clone()]));
+        words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
+        words.extend(args.program.iter().flat_map(|program| ["--program".into(), program.clone()]));
+        steps.deploy(&words).await?;
+    }
+    let ready = steps.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await?;
+    let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
+    output.document(
+        &Protected { site, finished: ready.is_some(), ready: ready == Some(true), took_ms },
+        Protected::render,
+    )?;
+    Ok(if ready == Some(true) { Exit::Ok } else { Exit::Degraded })
+}
+
+fn check(
+    args: &ProtectArgs,
+    output: &Output,
+    survey: &Survey,
+    standby: Option<&Server>,
+) -> Result<Exit, Failure> {
+    let plan = plan_for(survey, standby.map(|standby| &standby.survey), &args.caches);
+    output.document(&Shown::of(&args.server, &plan, survey), Shown::render)?;
+    Ok(if plan.uncovered().next().is_none() && plan.obstacles.is_empty() { Exit::Ok } else { Exit::Degraded })
+}
+
+async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
+    // A check needs no name.
+    let (name, destination) = name_and_destination(&if args.check && !server.contains('=') {
+        format!("server={server}")
+    } else {
+        server.into()
+    })?;
+    let ssh = Ssh::new(&args.ssh)
+        .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
+    let reading = async {
+        let mut host = Host::connect(ssh, &destination).await?;
+        if servers::Survey::of(&host).await?.needs_sudo() {
+            host.use_sudo();
+        }
+        application::survey(&host).await.map(|said| (host, said))
+    };
+    let read = progress::during(&format!("reading what runs on {destination}"), reading).await;
+    let (host, said) = read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
+    Ok(Server { name, host, survey: Survey::parse(&said)? })
+}
+
+fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
+    let routes =
+        [survey.routes.clone(), standby.map(|standby| standby.routes.clone()).unwrap_or_default()].concat();
+    let mut plan = Plan::default();
+    containers::add(&mut plan, survey, caches, &routes);
+    native::add(&mut plan, survey, standby, caches);
+    plan.finish();
+    let unknown = caches
+        .iter()
+        .filter(|cache| plan.places.iter().all(|place| ![&place.user, &place.path].contains(cache)));
+    let unknown = Vec::from_iter(
+        unknown.map(|cache| format!("--cache names {cache}, which is no service of this server.")),
+    );
+    let unfit = standby.map(|standby| unfit(&plan, survey, standby)).unwrap_or_default();
+    plan.obstacles.extend(unknown.into_iter().chain(unfit));
+    plan
+}
+
+/// Why a server cannot be the standby.
+fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
+    let mut reasons = Vec::new();
+    let used = plan_for(standby, None, &[]);
+    if let Some(what) = used
+        .places
+        .iter()
+        .find(|place| place.fate.is_backed_up())
+        .map(|place| place.path.clone())
+        .or(used.ports.first().map(|port| format!("a server on port {port}")))
+        .or(standby.containers.first().map(|container| format!("the container {}", container.name())))
+    {
+        reasons.push(format!("The standby is not empty: it has {what}. Use a fresh server."));
+    }
+    let needs_system = !plan.release.units.is_empty()
+        || plan
+            .places
+            .iter()
+            .any(|place| matches!(&place.fate, Fate::Database(it) if it.bridged().is_none()));
+    if standby.machine != first.machine || (needs_system && standby.system != first.system) {
+        let [has, needs] = [standby, first].map(|survey| format!("{} on {}", survey.system, survey.machine));
+        reasons.push(format!("The standby has {has}, and the site needs {needs}."));
+    }
+    if ![first.docker_root.as_str(), ""].contains(&standby.docker_root.as_str()) && !first.projects.is_empty()
+    {
+        reasons.push(format!("Give Docker on the standby the data-root {}.", first.docker_root));
+    }
+    let sizes = plan.places.iter().filter_map(|place| Some(first.places.get(&place.path)?.kb));
+    let needed_kb = sizes.fold(SPARE_KB, |sum, kb| sum.saturating_add(kb.saturating_mul(3)));
+    if standby.free_kb < needed_kb {
+        let [free, needed] = [standby.free_kb, needed_kb].map(|kb| size(kb.saturating_mul(1_024)));
+        reasons.push(format!(
+            "The standby has {free} free. The data, its earlier states and its backups need {needed}."
+        ));
+    }
+    reasons
+}
+
+async fn stage_of(session: &Session) -> Result<Option<Stage>, Failure> {
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    // A deployment may have ended before the agents were started.
+    if agreement.state().is_none() {
+        return Ok(None);
+    }
+    Stage::of(settled_state(&agreement)?).map_err(|()| {
+        Failure::Usage("this machine has a mesh that `stead protect` has not made. Change it with `stead apply`, or choose another --out".into())
+    })
+}
+
+/// The file of an earlier run, or else a new one to which the operator has agreed.
+async fn site_file(
+    args: &ProtectArgs,
+    [first, standby]: [&Server; 2],
+    witness: &str,
+    has_mesh: bool,
+) -> Result<SiteFile, Failure> {
+    let (path, shown) = (&args.site, args.site.display());
+    if path.exists() {
+        let file = SiteFile::load(path).map_err(Failure::Problems)?;
+        if !file.text.starts_with(HEADER.trim_end()) {
+            return Err(Failure::Usage(format!(
+                "{shown} exists, and `stead protect` has not written it. Choose another --site"
+            )));
+        }
+        note(&format!("Going on with {shown}."));
+        return Ok(file);
+    }
+    if has_mesh {
+        return Err(Failure::Usage(format!(
+            "this machine has a mesh, but no {shown}. Name its file with --site, or choose another --out"
+        )));
+    }
+    let plan = plan_for(&first.survey, Some(&standby.survey), &args.caches);
+    note(&Shown::of(first.name.as_str(), &plan, &first.survey).render());
+    let token = path.with_file_name(TOKEN_FILE);
+    let refusal = if !plan.obstacles.is_empty() {
+        Some("the server cannot be protected as it is".into())
+    } else if plan.uncovered().next().is_some() && !args.allow_uncovered_data {
+        Some("some data is not covered. To go on without it, add --allow-uncovered-data".into())
+    } else {
+        (!token.is_file()).then(|| format!("save the token of your DNS service as {}", token.display()))
+    };
+    if let Some(refusal) = refusal {
+        return Err(Failure::Usage(format!("{refusal}. Nothing was changed.")));
+    }
+    let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
+    let mut choices = questions::choices(args, &plan, names).await?;
+    let parse = |choices: &_| {
+        SiteFile::parse(&shown.to_string(), &site_text::write(&plan, choices)).map_err(Failure::Problems)
+    };
+    choices.reload = questions::reload(&Managed::all(&first.survey, &parse(&choices)?.site));
+    let file = parse(&choices)?;
+    let packages = Vec::from_iter(&plan.release.packages);
+    let installs = if packages.is_empty() {
+        String::new()
+    } else {
+        format!(", with the packages {}", crate::words::list(&packages))
+    };
+    let question = format!(
+        "stead will write {shown}, and copy {} to {}{installs}. Visitors wait for a moment when the database restarts, and during the drill.",
+        choices.domains.join(", "),
+        standby.name
+    );
+    confirm(&question, args.yes).await?;
+    write_password(&path.with_file_name(PASSWORD_FILE))
+        .and_then(|()| file::replace(path, file.text.as_bytes()))
+        .map_err(|error| {
+            Failure::Failed(format!("cannot write {shown} or {PASSWORD_FILE}: {error}. {AGAIN}"))
+        })?;
+    Ok(file)
+}
+
+/// Keeps one that is there.
+fn write_password(path: &std::path::Path) -> std::io::Result<()> {
+    let mut secret = zeroize::Zeroizing::new([0; 32]);
+    if !path.exists() {
+        SystemRandom::new()
+            .fill(&mut *secret)
+            .map_err(|_| std::io::Error::other("there are no random numbers"))?;
+        stead_node::base::replace::file(
+            path,
+            stead_node::base::replace::PRIVATE,
+            format!("{}\n", hex(&*secret)).as_bytes(),
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! Adds what runs outside containers to the plan: units, packages, their directories, and cron jobs.
+
+use super::plan::{Fate, Job, Plan, Purpose};
+use super::survey::{Survey, Unit, is_within};
+use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
+use stead_proto::features::jobs::spec::JobTarget;
+
+const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
+/// Beginnings of the names of units that every server has for itself.
+const SYSTEM_UNITS: &str = "systemd- dbus ssh cron getty@ serial-getty@ console-getty container-getty@ user@ docker containerd rsyslog atd \
+    fail2ban crowdsec ufw firewalld postfix exim4 chrony ntp unattended- qemu- cloud- droplet- do-agent snap polkit udisks multipathd irqbalance \
+    networkd- NetworkManager ModemManager ifup@ dhcpcd unbound dnsmasq tailscaled wg-quick@ packagekit auditd acpid haveged uuidd smartmontools \
+    mdmonitor open-vm-tools vgauth amazon-ssm google- apache-htcacheclean memcached";
+const STORE_UNITS: &str =
+    "mongod rabbitmq elasticsearch opensearch meilisearch influx clickhouse couchdb minio dovecot";
+/// Beginnings of the names of packages that fit only their own machine, or that stead installs itself.
+const SYSTEM_PACKAGES: &str = "linux- grub shim- firmware- cloud- qemu- open-vm- initramfs intel-micro amd64-micro efibootmgr ifupdown \
+    netplan systemd ubuntu- hc-utils droplet- do-agent tailscale ufw docker containerd stead nftables restic";
+
+/// `standby` is unknown in a check.
+pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, caches: &[String]) {
+    for unit in &survey.units {
+        add_unit(plan, survey, unit, caches);
+    }
+    for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
+        match (listener.is_tcp, listener.port, listener.unit.as_str()) {
+            (true, port, "ssh.service" | "sshd.service") => plan.ssh_port = Some(port),
+            // Their ports come from the Compose files.
+            (_, _, "docker.service" | "stead.service") | (false, 68 | 546, _) | (true, 22, _) => {}
+            (true, port @ (80 | 443), _) => _ = plan.ports.insert(port),
+            (is_tcp, port, _) => {
+                plan.open.insert(format!("{port}{}", if is_tcp { "" } else { "/udp" }));
+            }
+        }
+    }
+    plan.names.extend(survey.names.iter().cloned());
+    let has_programs = !plan.release.units.is_empty();
+    let is_missing = |package: &&String| {
+        has_programs && standby.is_some_and(|standby| !standby.installed.contains(*package))
+    };
+    plan.release.packages.extend(
+        survey
+            .chosen
+            .iter()
+            .filter(is_missing)
+            .filter(|package| !begins_with_any(package, SYSTEM_PACKAGES))
+            .cloned(),
+    );
+    add_found(plan, survey);
+    for (package, path) in &survey.settings {
+        let is_used =
+            plan.release.packages.contains(package) || plan.places.iter().any(|place| place.user == *package);
+        if is_used
+            && has_programs
+            && !["mysql", "postgresql", "mariadb"].iter().any(|own| package.starts_with(own))
+        {
+            plan.add(path, package, Fate::Release);
+        }
+    }
+    add_scheduled(plan, survey);
+}
+
+fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
+    let name = unit.name.as_str();
+    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+    let is_cache = caches.iter().any(|cache| [name, stem].contains(&cache.as_str()));
+    match name {
+        MYSQL_UNIT => return plan.add(name, stem, Fate::Database(Installation::MySql)),
+        _ if name == "mariadb.service" || cluster_of_unit(name).is_some() => {
+            return plan.add(
+                name,
+                stem.split('@').next().unwrap_or(stem),
+                Fate::Database(Installation::Unit(name.into())),
+            );
+        }
+        _ if begins_with_any(name, SYSTEM_UNITS) && (!unit.is_own || name.starts_with("snap")) => return,
+        _ if unit.command.contains("docker") && unit.command.contains("compose") && unit.started == name => {
+            return plan.obstacles.push(format!("Disable {name} with `systemctl disable {name}`. stead starts the containers, on one server only."));
+        }
+        _ if is_cache => plan.add(name, stem, Fate::Cache),
+        _ if begins_with_any(name, "redis valkey") => {
+            plan.leave(
+                name,
+                stem,
+                format!("stead cannot copy Redis. If the site can lose its data, add --cache {stem}"),
+            );
+        }
+        _ if begins_with_any(name, STORE_UNITS) => {
+            return plan.leave(name, stem, "stead cannot copy this store");
+        }
+        _ if WEB_SERVERS.contains(&name) => plan.web_server = Some(name.into()),
+        // It does nothing without a visitor.
+        _ if name.starts_with("php") && stem.ends_with("-fpm") => {}
+        // The service of a timer runs when that says so.
+        _ if survey.units.iter().any(|other| other.name != name && other.started == name) => {}
+        _ => {
+            let is_served = unit.command.contains("gunicorn")
+                || unit.command.contains("uwsgi")
+                || unit.command.contains("puma");
+            let listens = survey.listeners.iter().filter(|listener| listener.is_tcp && listener.unit == name);
+            let rank = listens
+                .map(|listener| 1 + u8::from([80, 443].contains(&listener.port)))
+                .max()
+                .unwrap_or(is_served.into());
+            plan.jobs.push(Job { name: stem.into(), target: JobTarget::Unit(name.into()), rank });
+        }
+    }
+    plan.release.units.extend([unit.name.clone(), unit.started.clone()]);
+    for (_, path) in survey.uses.iter().filter(|(user, _)| user == name) {
+        let is_of_root = survey.places.get(survey.real(path)).is_none_or(|facts| facts.owner == 0);
+        plan.add_path(survey, path, stem, if is_of_root { Purpose::Settings } else { Purpose::Data });
+        if path == "/etc/letsencrypt" {
+            plan.notes.push(
+                "certbot's renewals reach the standby only by `stead sync`. Let stead renew the certificate instead: see docs/certificates.md.".into(),
+            );
+        }
+    }
+}
+
+/// Directories that no unit names. Those of a user other than root are an application's.
+fn add_found(plan: &mut Plan, survey: &Survey) {
+    for path in &survey.found {
+        let (real, user) = (
+            survey.real(path),
+            path.split('/').find(|part| !["", "var", "lib", "srv", "opt"].contains(part)).unwrap_or_default(),
+        );
+        let Some(facts) = survey.places.get(real) else { continue };
+        let is_known = plan.places.iter().any(|place| {
+            let is_whole = place.fate != Fate::Release || facts.owner == 0 || place.path == real;
+            (is_whole && is_within(real, &place.path))
+                || (is_within(&place.path, real) && facts.owner == 0 && !facts.has_code)
+        });
+        let is_of_store = plan.places.iter().any(|place| {
+            !place.fate.is_backed_up() && place.path.ends_with(".service") && place.user.starts_with(user)
+        });
+        if is_known || is_of_store || (facts.files == 0 && plan.release.units.is_empty()) {
+            continue;
+        }
+        if facts.owner == 0 {
+            plan.leave(
+                real,
+                "",
+                "nothing that runs names it. If the site needs it, add it to [release] or [files]",
+            );
+        } else {
+            plan.add_path(survey, path, user, Purpose::Data);
+        }
+    }
+    if let Some(sessions) = &survey.sessions {
+        plan.add(sessions, "php", Fate::Cache);
+        plan.notes.push(
+            "PHP keeps sessions in files, so visitors who have one must log in again after a move.".into(),
+        );
+    }
+}
+
+fn add_scheduled(plan: &mut Plan, survey: &Survey) {
+    for (path, unguarded) in &survey.crontabs {
+        if *unguarded == 0 && path.starts_with("/etc/cron.d/") {
+            plan.add(path, "cron", Fate::Release);
+        } else {
+            let why = "its jobs stay on this server. Move them to /etc/cron.d, each after `/usr/local/bin/stead if-holder --`";
+            plan.leave(path, "cron", why);
+        }
+    }
+}
+
+fn begins_with_any(name: &str, beginnings: &str) -> bool {
+    beginnings.split_whitespace().any(|start| name.starts_with(start))
+}

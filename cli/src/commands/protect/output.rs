@@ -1,0 +1,151 @@
+//! The JSON and text of `stead protect`.
+
+use super::plan::{Fate, Plan};
+use super::survey::Survey;
+use crate::json::Document;
+use crate::render::{Paint, Table};
+use crate::words::{list, size, terminal_safe};
+use serde::Serialize;
+use std::fmt::Write as _;
+use stead_proto::features::jobs::spec::JobTarget;
+
+/// `protect --check`, and the plan that `protect` shows first.
+#[derive(Debug, Serialize)]
+pub(super) struct Shown {
+    server: String,
+    /// Every place that holds data.
+    places: Vec<Place>,
+    /// The units and containers that will run only on the holder.
+    jobs: Vec<String>,
+    /// The host names that were found.
+    names: Vec<String>,
+    /// What must change before the server can be protected.
+    obstacles: Vec<String>,
+    notes: Vec<String>,
+    /// Whether every place is covered.
+    covered: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Place {
+    /// A path, a unit or a container.
+    path: String,
+    /// The service or unit that uses it.
+    used_by: String,
+    /// `null` if it was not measured.
+    bytes: Option<u64>,
+    /// `database`, `sqlite`, `directory`, `release`, `cache` or `uncovered`.
+    fate: &'static str,
+    /// Why it is `uncovered`.
+    why: Option<String>,
+}
+
+/// `protect`.
+#[derive(Debug, Serialize)]
+pub(super) struct Protected {
+    /// The site file.
+    pub(super) site: String,
+    /// Whether all steps are done, and the drill has passed.
+    pub(super) finished: bool,
+    /// Whether `stead away 3w` says yes.
+    pub(super) ready: bool,
+    pub(super) took_ms: u64,
+}
+
+impl Document for Shown {
+    const KIND: &'static str = "protect-plan";
+}
+
+impl Document for Protected {
+    const KIND: &'static str = "protected";
+}
+
+impl Shown {
+    pub(super) fn of(server: &str, plan: &Plan, survey: &Survey) -> Self {
+        let place = |place: &super::plan::Place| {
+            let (fate, why) = match &place.fate {
+                Fate::Database(_) => ("database", None),
+                Fate::Sqlite { .. } => ("sqlite", None),
+                Fate::Directory { .. } => ("directory", None),
+                Fate::Release => ("release", None),
+                Fate::Cache => ("cache", None),
+                Fate::Uncovered(why) => ("uncovered", Some(why.clone())),
+            };
+            let bytes = survey.places.get(&place.path).map(|facts| facts.kb.saturating_mul(1_024));
+            Place { path: place.path.clone(), used_by: place.user.clone(), bytes, fate, why }
+        };
+        let jobs = plan.jobs.iter().map(|job| match &job.target {
+            JobTarget::Unit(name) | JobTarget::Container(name) => name.clone(),
+        });
+        Self {
+            server: server.into(),
+            places: plan.places.iter().map(place).collect(),
+            jobs: jobs.collect(),
+            names: plan.names.iter().cloned().collect(),
+            obstacles: plan.obstacles.clone(),
+            notes: plan.notes.clone(),
+            covered: plan.uncovered().next().is_none(),
+        }
+    }
+
+    pub(super) fn render(&self) -> String {
+        let mut table = Table::new(["data", "used by", "size", "with stead"]);
+        for Place { path, used_by, bytes, fate, .. } in &self.places {
+            let how = match *fate {
+                "database" => "follows with every commit; backed up",
+                "sqlite" | "directory" => "follows within seconds; backed up",
+                "release" => "copied by `stead sync`",
+                "cache" => "a cache; not copied",
+                _ => "NOT COVERED",
+            };
+            table.row([
+                terminal_safe(path),
+                terminal_safe(used_by),
+                bytes.map(size).unwrap_or_default(),
+                how.into(),
+            ]);
+        }
+        let mut text = match self.places.len() {
+            0 => format!("stead has found no site on {}.\n", self.server),
+            _ => format!("If {} is lost today, so is this:\n\n{}", self.server, table.render(Paint::Plain)),
+        };
+        if !self.jobs.is_empty() {
+            let _ = writeln!(
+                text,
+                "\nOnly the server that serves the site will run {}.",
+                terminal_safe(&list(&self.jobs))
+            );
+        }
+        let uncovered =
+            self.places.iter().filter_map(|place| Some(format!("{}: {}.", place.path, place.why.as_ref()?)));
+        for (heading, lines) in [
+            ("Not covered", &Vec::from_iter(uncovered)),
+            ("Notes", &self.notes),
+            ("Change this first", &self.obstacles),
+        ] {
+            if !lines.is_empty() {
+                let _ = writeln!(
+                    text,
+                    "\n{heading}:\n- {}",
+                    Vec::from_iter(lines.iter().map(|line| terminal_safe(line))).join("\n- ")
+                );
+            }
+        }
+        text
+    }
+}
+
+impl Protected {
+    pub(super) fn render(&self) -> String {
+        let Self { site, finished, ready, took_ms } = self;
+        if !finished {
+            return "The site runs, but is not protected yet.\n".into();
+        }
+        let left = if *ready { "" } else { " Fix what `stead away` lists above before you leave." };
+        format!(
+            "\nThe site is on two servers and backed up, and a drill has passed. That took {}.{left}\n\
+             Keep {site}, backup.password and ~/.config/stead, with a copy elsewhere. Run `stead sync` after each deployment.\n",
+            crate::words::span(*took_ms)
+        )
+    }
+}

@@ -1,0 +1,128 @@
+//! The Compose override of a project: it leaves the start of containers to stead, and leads the application to the relay.
+//!
+//! It follows from site.toml, so it fits a file that the operator has edited.
+
+use super::compose::{Config, Project, Service};
+use super::survey::Survey;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use stead_deploy::servers::application::OVERRIDE_MARK;
+use stead_proto::features::database::bridge::{Bridged, MOUNTED_AT, Product};
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::id::Name;
+use stead_proto::site::Site;
+
+/// A project of which the site names a container.
+pub(super) struct Managed<'a> {
+    pub(super) project: &'a Project,
+    pub(super) config: &'a Config,
+    /// Each with its service, and its name in the site.
+    pub(super) databases: Vec<(&'a str, &'a Name, &'a Bridged)>,
+    /// The services that run on the holder.
+    pub(super) jobs: BTreeSet<&'a str>,
+}
+
+impl<'a> Managed<'a> {
+    pub(super) fn all(survey: &'a Survey, site: &'a Site) -> Vec<Self> {
+        let of = |project: &'a Project| {
+            let service_of = |name: &str| {
+                survey.containers.iter().find(|container| container.name() == name)?.service_in(&project.name)
+            };
+            let database =
+                |(name, spec): (&'a Name, &'a stead_proto::features::database::spec::DatabaseSpec)| {
+                    let bridged = spec.installation.bridged()?;
+                    Some((service_of(&bridged.container)?, name, bridged))
+                };
+            let targets = site.services.values().filter_map(|service| Some(&service.job.as_ref()?.target));
+            let jobs = targets.filter_map(|target| {
+                if let JobTarget::Container(name) = target { service_of(name) } else { None }
+            });
+            let databases = site.databases.iter().filter_map(database).collect();
+            Some(Self { project, config: project.config.as_ref().ok()?, databases, jobs: jobs.collect() })
+        };
+        survey.projects.iter().filter_map(of).filter(|managed| managed.services().next().is_some()).collect()
+    }
+
+    /// Those that stead starts.
+    pub(super) fn services(&self) -> impl Iterator<Item = &'a str> {
+        self.databases.iter().map(|(service, ..)| *service).chain(self.jobs.iter().copied())
+    }
+
+    /// Every value is JSON, which YAML reads too.
+    pub(super) fn text(&self) -> String {
+        let mut text =
+            format!("{OVERRIDE_MARK}\n# Started: {}\nservices:\n", Vec::from_iter(self.services()).join(" "));
+        for (name, service) in &self.config.services {
+            let _ = writeln!(text, "  {}:\n    restart: \"no\"", json!(name));
+            for (key, value) in self.keys(name, service) {
+                let _ = writeln!(text, "    {key}: {value}");
+            }
+        }
+        text += if self.databases.is_empty() { "" } else { "networks:\n" };
+        for (_, name, Bridged { network, .. }) in &self.databases {
+            // Other containers get the upper half, so the database's address stays free while it is stopped.
+            let config = json!({ "subnet": network.to_string(), "gateway": network.gateway(), "ip_range": format!("{}/25", network.address(128)) });
+            let _ = writeln!(
+                text,
+                "  {}: {}",
+                json!(network_key(name)),
+                json!({ "internal": true, "labels": { "stead": "" }, "ipam": { "config": [config] } })
+            );
+        }
+        text
+    }
+
+    fn keys(&self, name: &str, service: &Service) -> Vec<(&'static str, String)> {
+        let (mut keys, mut hosts) = (Vec::new(), BTreeSet::new());
+        let mut networks =
+            serde_json::Map::from_iter(service.networks.keys().map(|network| (network.clone(), json!({}))));
+        for (own_name, database, bridged) in &self.databases {
+            let Some(own) =
+                self.config.services.get(*own_name).filter(|own| own.shares_network_with(service))
+            else {
+                continue;
+            };
+            if *own_name == name {
+                networks.insert(network_key(database), json!({ "ipv4_address": bridged.network.database() }));
+                keys.extend(database_keys(own, bridged));
+            } else {
+                networks.insert(network_key(database), json!({}));
+                let links =
+                    service.links.iter().filter_map(|link| link.strip_prefix(own_name)?.strip_prefix(':'));
+                let aliases = own
+                    .networks
+                    .values()
+                    .filter_map(|network| network["aliases"].as_array())
+                    .flatten()
+                    .filter_map(Value::as_str);
+                let names = [own_name, bridged.container.as_str()]
+                    .into_iter()
+                    .chain(own.hostname.as_deref())
+                    .chain(aliases)
+                    .chain(links);
+                hosts.extend(names.map(|host| format!("{host}:{}", bridged.network.gateway())));
+            }
+        }
+        keys.extend((!hosts.is_empty()).then(|| ("extra_hosts", json!(hosts).to_string())));
+        keys.extend(
+            (networks.len() > service.networks.len())
+                .then(|| ("networks", Value::from(networks).to_string())),
+        );
+        keys
+    }
+}
+
+fn database_keys(service: &Service, bridged: &Bridged) -> Vec<(&'static str, String)> {
+    let is_postgres = bridged.product == Product::Postgres;
+    let volume = format!("{}:{MOUNTED_AT}{}", bridged.directory(), if is_postgres { "" } else { ":ro" });
+    let mut keys = vec![("volumes", json!([volume]).to_string())];
+    keys.extend((!is_postgres).then(|| ("environment", json!({ "MYSQL_HOME": MOUNTED_AT }).to_string())));
+    // Sessions to a published port would pass the relay by, and Docker would take the relay's port.
+    keys.extend((!service.ports.is_empty()).then(|| ("ports", "!reset []".into())));
+    keys
+}
+
+fn network_key(database: &Name) -> String {
+    format!("stead-{database}")
+}

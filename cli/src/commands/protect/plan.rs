@@ -1,0 +1,232 @@
+//! What `stead protect` would do with a server: each place that holds data, with its fate, and what runs where.
+//!
+//! **Invariant.** Every place that the survey has found is in [`Plan::places`] once, or lies in one that is copied as a whole.
+//! What stead does not know how to copy is named as not covered.
+
+use super::survey::{Survey, is_within};
+use std::collections::BTreeSet;
+use stead_proto::features::database::spec::{Engine, Installation};
+use stead_proto::features::files::spec::may_belong_to_root;
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::features::release::spec::ReleaseSpec;
+use stead_proto::limits::{BACKUPS_MAX, DATABASES_MAX, FILES_MAX};
+use stead_proto::site::values::is_plain_path;
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) places: Vec<Place>,
+    /// What runs only on the holder.
+    pub(super) jobs: Vec<Job>,
+    /// The unit of the web server, if that is in no container. It runs on both servers.
+    pub(super) web_server: Option<String>,
+    /// Without the paths of [`Fate::Release`].
+    pub(super) release: ReleaseSpec,
+    /// Those of 80 and 443 that are served.
+    pub(super) ports: BTreeSet<u16>,
+    /// Rules of the firewall for whatever else is public now.
+    pub(super) open: BTreeSet<String>,
+    pub(super) ssh_port: Option<u16>,
+    pub(super) names: BTreeSet<String>,
+    /// What the operator must change first.
+    pub(super) obstacles: Vec<String>,
+    /// What he should know.
+    pub(super) notes: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Place {
+    /// A path, or what has the data.
+    pub(super) path: String,
+    /// The service or unit.
+    pub(super) user: String,
+    pub(super) fate: Fate,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Database(Installation),
+    Directory {
+        is_of_root: bool,
+    },
+    Sqlite {
+        is_of_root: bool,
+    },
+    /// Code and settings, which `stead sync` copies.
+    Release,
+    /// The site can lose it.
+    Cache,
+    /// With the reason.
+    Uncovered(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Job {
+    /// For its section.
+    pub(super) name: String,
+    pub(super) target: JobTarget,
+    /// Whether visitors' requests go to it. The one with the highest rank gets the health check.
+    pub(super) rank: u8,
+}
+
+/// What a path is mounted or named for, if that tells more than its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The application may write to it.
+    Data,
+    Settings,
+}
+
+impl Plan {
+    pub(super) fn uncovered(&self) -> impl Iterator<Item = &Place> {
+        self.places.iter().filter(|place| matches!(place.fate, Fate::Uncovered(_)))
+    }
+
+    /// The first fate of a path counts.
+    pub(super) fn add(&mut self, path: &str, user: &str, fate: Fate) {
+        if self.places.iter().all(|place| place.path != path) {
+            self.places.push(Place { path: path.into(), user: user.into(), fate });
+        }
+    }
+
+    pub(super) fn leave(&mut self, path: &str, user: &str, why: impl Into<String>) {
+        self.add(path, user, Fate::Uncovered(why.into()));
+    }
+
+    /// Adds a file or a directory, with the data in it.
+    pub(super) fn add_path(&mut self, survey: &Survey, path: &str, user: &str, purpose: Purpose) {
+        let (named, path) = (path, survey.real(path));
+        if named != path && self.places.iter().all(|place| !is_within(named, &place.path)) {
+            self.notes.push(format!("{named} leads to {path} by a link. Make the same link on the standby."));
+        }
+        let facts = survey.places.get(path).copied();
+        let is_file = facts.map_or(path.rsplit('/').next().is_some_and(|name| name.contains('.')), |facts| {
+            !facts.is_directory
+        });
+        let is_release = is_file || purpose == Purpose::Settings || facts.is_some_and(|facts| facts.has_code);
+        let inner = |other: &&String| *other != path && is_within(other, path);
+        let data = Vec::from_iter(
+            survey.places.keys().filter(inner).filter(|_| facts.is_some_and(|facts| facts.has_code)),
+        );
+        for inner in &data {
+            self.add_path(survey, inner, user, Purpose::Data);
+        }
+        let is_taken = |plan: &Self, file: &str| {
+            plan.places.iter().any(|place| {
+                place.path != path && is_within(&place.path, path) && is_within(file, &place.path)
+            })
+        };
+        let store = survey.stores.iter().find(|file| is_within(file, path) && !is_taken(self, file));
+        let fate = match (facts, store) {
+            _ if !is_plain_path(path) => {
+                Fate::Uncovered("its path has other characters than letters, digits and - _ . @ +".into())
+            }
+            _ if survey.sqlite.contains_key(path) => {
+                Fate::Uncovered("it is a SQLite database that is mounted without its directory".into())
+            }
+            (_, Some(file)) => Fate::Uncovered(format!("{file} belongs to a store that stead does not know")),
+            (Some(facts), None) if facts.files > FILES_MAX => {
+                Fate::Uncovered(format!("it has more than {FILES_MAX} files"))
+            }
+            _ if is_release => Fate::Release,
+            (Some(facts), None) if facts.owner == 0 && facts.has_other_owners => Fate::Uncovered(
+                "it belongs to root and has files of other users, whose owner a copy would lose".into(),
+            ),
+            (facts, None) => {
+                shared(path, facts.map(|facts| facts.owner), |is_of_root| Fate::Directory { is_of_root })
+            }
+        };
+        let is_covered = !matches!(fate, Fate::Uncovered(_));
+        let databases = Vec::from_iter(
+            survey
+                .sqlite
+                .iter()
+                .filter(|(file, _)| is_covered && is_within(file, path) && !is_taken(self, file)),
+        );
+        self.add(path, user, fate);
+        for (file, owner) in databases {
+            let directory = file.rsplit_once('/').unwrap_or_default().0;
+            let fate = shared(directory, Some(*owner), |is_of_root| Fate::Sqlite { is_of_root });
+            self.add(
+                file,
+                user,
+                if is_plain_path(file) {
+                    fate
+                } else {
+                    Fate::Uncovered("its path has unusual characters".into())
+                },
+            );
+        }
+    }
+
+    /// Drops what another place covers, and leaves out what a site has no room for. Databases come first.
+    pub(super) fn finish(&mut self) {
+        let outer = |fate: fn(&Fate) -> bool| {
+            Vec::from_iter(
+                self.places.iter().filter(|place| fate(&place.fate)).map(|place| place.path.clone()),
+            )
+        };
+        let (directories, releases) =
+            (outer(|fate| matches!(fate, Fate::Directory { .. })), outer(|fate| *fate == Fate::Release));
+        let is_below =
+            |path: &str, all: &[String]| all.iter().any(|outer| outer != path && is_within(path, outer));
+        self.places.retain(|place| match place.fate {
+            Fate::Directory { .. } => !is_below(&place.path, &directories),
+            Fate::Release => !is_below(&place.path, &directories) && !is_below(&place.path, &releases),
+            Fate::Database(_) | Fate::Sqlite { .. } | Fate::Cache | Fate::Uncovered(_) => true,
+        });
+        self.places.sort_by_key(|place| place.fate.order());
+        let (mut engines, mut count) = (Vec::new(), 0);
+        for place in self.places.iter_mut().filter(|place| place.fate.is_backed_up()) {
+            let engine = if let Fate::Database(installation) = &place.fate {
+                Some(installation.engine())
+            } else {
+                None
+            };
+            if engine == Some(Engine::MariaDb) && engines.contains(&Engine::MariaDb) {
+                place.fate = Fate::Uncovered("a site has only one MariaDB or MySQL".into());
+            } else if engine.is_some() && engines.len() >= DATABASES_MAX {
+                place.fate = Fate::Uncovered(format!("a site has at most {DATABASES_MAX} databases"));
+            } else if count >= BACKUPS_MAX {
+                place.fate =
+                    Fate::Uncovered(format!("a site has at most {BACKUPS_MAX} databases and directories"));
+            } else {
+                engines.extend(engine);
+                count += 1;
+            }
+        }
+        self.places.sort_by_key(|place| place.fate.order());
+        if self.ports.is_empty() {
+            self.obstacles.push("Nothing serves visitors on port 80 or 443. For other ports, write site.toml yourself: see docs/quickstart.md.".into());
+        }
+    }
+
+    /// The job that answers visitors, if the standby is cold.
+    pub(super) fn front(&self) -> Option<&Job> {
+        self.jobs.iter().rev().filter(|job| job.rank > 0).max_by_key(|job| job.rank)
+    }
+}
+
+impl Fate {
+    /// Whether it has a section of its own, and a backup.
+    pub(super) const fn is_backed_up(&self) -> bool {
+        matches!(self, Self::Database(_) | Self::Directory { .. } | Self::Sqlite { .. })
+    }
+
+    const fn order(&self) -> u8 {
+        match self {
+            Self::Database(_) => 0,
+            Self::Sqlite { .. } => 1,
+            Self::Directory { .. } => 2,
+            Self::Release => 3,
+            Self::Cache => 4,
+            Self::Uncovered(_) => 5,
+        }
+    }
+}
+
+fn shared(directory: &str, owner: Option<u32>, fate: fn(bool) -> Fate) -> Fate {
+    if owner == Some(0) && !may_belong_to_root(directory) {
+        return Fate::Uncovered("it belongs to root, and another server must not write there".into());
+    }
+    fate(owner == Some(0))
+}

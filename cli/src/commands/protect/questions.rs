@@ -1,0 +1,103 @@
+//! What the survey cannot tell. Each answer has a flag, and is asked for only on a terminal.
+
+use super::ProtectArgs;
+use super::overrides::Managed;
+use super::plan::Plan;
+use super::site_text::Choices;
+use crate::exit::Failure;
+use crate::output::note;
+use crate::words::terminal_safe;
+use std::io::IsTerminal as _;
+use stead_deploy::servers::ssh::quoted;
+
+/// Without `reload`.
+pub(super) async fn choices(
+    args: &ProtectArgs,
+    plan: &Plan,
+    servers: [String; 3],
+) -> Result<Choices, Failure> {
+    let found = Vec::from_iter(plan.names.iter().filter(|name| !name.contains('*')).cloned());
+    let domains = match (args.domains.as_slice(), found.as_slice()) {
+        ([], [only]) => vec![only.clone()],
+        ([], _) => {
+            let hint = if found.is_empty() {
+                String::new()
+            } else {
+                format!(" The server knows {}.", terminal_safe(&found.join(", ")))
+            };
+            let answer = ask(
+                args,
+                &format!("Which names do visitors use? Name the main one first.{hint}"),
+                "--domain NAME for each",
+            )
+            .await?;
+            answer.split([' ', ',']).filter(|name| !name.is_empty()).map(String::from).collect()
+        }
+        (named, _) => named.to_vec(),
+    };
+    let domains = Vec::from_iter(domains.iter().map(|name| name.trim_end_matches('.').to_lowercase()));
+    let dns = match &args.dns {
+        Some(service) => service.clone(),
+        None => {
+            ask(
+                args,
+                "Which DNS service has the domain? For example cloudflare; docs/endpoints.md lists all.",
+                "--dns SERVICE",
+            )
+            .await?
+        }
+    };
+    let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
+    let (dns_server, webhook) = (args.dns_server.clone(), args.notify.clone());
+    Ok(Choices { servers, domains, dns: dns.to_lowercase(), zone, dns_server, webhook, reload: Vec::new() })
+}
+
+/// The command that makes the containers of a new release, and starts none.
+pub(super) fn reload(projects: &[Managed<'_>]) -> Vec<String> {
+    let commands = Vec::from_iter(projects.iter().map(|managed| {
+        [vec!["/usr/bin/docker".into()], managed.project.command("create", managed.services())].concat()
+    }));
+    match commands.as_slice() {
+        [] => Vec::new(),
+        [only] => only.clone(),
+        all => {
+            let lines =
+                all.iter().map(|words| Vec::from_iter(words.iter().map(|word| quoted(word))).join(" "));
+            vec!["/bin/sh".into(), "-ec".into(), Vec::from_iter(lines).join("; ")]
+        }
+    }
+}
+
+/// The last two labels, or three under a suffix such as `co.uk`. `stead deploy` checks it with the name servers.
+fn zone_of(host: &str) -> String {
+    let labels = Vec::from_iter(host.split('.'));
+    let has_suffix =
+        matches!(labels[..], [_, .., "co" | "com" | "org" | "net" | "ac", country] if country.len() == 2);
+    labels.get(labels.len().saturating_sub(if has_suffix { 3 } else { 2 })..).unwrap_or_default().join(".")
+}
+
+async fn ask(args: &ProtectArgs, question: &str, flag: &str) -> Result<String, Failure> {
+    let unanswered = || Failure::Usage(format!("{question} Add {flag}. Nothing was changed."));
+    if args.yes || !std::io::stdin().is_terminal() {
+        return Err(unanswered());
+    }
+    note(question);
+    let line = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()?.ok()).await;
+    line.ok()
+        .flatten()
+        .map(|line| line.trim().to_owned())
+        .filter(|line| !line.is_empty())
+        .ok_or_else(unanswered)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_zone_is_the_registered_domain() {
+        let zones = ["www.example.org", "example.org", "a.b.example.co.uk", "example.co.uk", "www.co.com"]
+            .map(zone_of);
+        assert_eq!(zones, ["example.org", "example.org", "example.co.uk", "example.co.uk", "co.com"]);
+    }
+}

@@ -1,0 +1,233 @@
+//! Writes a plan as an ordinary site.toml, with comments.
+
+use super::plan::{Fate, Plan};
+use super::survey::is_within;
+use crate::features::database::section::keys_of;
+use crate::site_file::toml_text::{Lines, list, quoted};
+use std::collections::BTreeSet;
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::limits::NAME_BYTES_MAX;
+
+/// The first line, by which a later run knows the file.
+pub(super) const HEADER: &str = "# Written by `stead protect`. After a change, run `stead apply` with this file. See docs/site-toml.md.\n";
+pub(super) const ENDPOINT: &str = "www";
+pub(super) const TOKEN_FILE: &str = "dns.token";
+const FIRST_DATABASE_PORT: u16 = 6_432;
+
+/// What a plan does not know.
+#[derive(Debug)]
+pub(super) struct Choices {
+    /// The first server, the standby and the witness.
+    pub(super) servers: [String; 3],
+    /// The main one first.
+    pub(super) domains: Vec<String>,
+    pub(super) dns: String,
+    pub(super) zone: String,
+    pub(super) dns_server: Option<String>,
+    pub(super) webhook: Option<String>,
+    /// The words of a command that makes the containers of a new release.
+    pub(super) reload: Vec<String>,
+}
+
+/// The sections so far.
+#[derive(Default)]
+struct Text {
+    text: String,
+    names: BTreeSet<String>,
+}
+
+pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
+    let (mut text, [_, _, witness]) = (Text { text: HEADER.into(), ..Text::default() }, &choices.servers);
+    let needed = text.services(plan, choices);
+    text.endpoint(plan, choices, &needed);
+    text.section(
+        "Only the witness has the DNS token, so an intruder on a web server cannot take the domain.",
+        "tokens",
+        &[("on", quoted(witness))],
+    );
+    text.data(plan, choices);
+    text.release(plan, choices);
+    if let Some(webhook) = &choices.webhook {
+        let style =
+            ["ntfy", "slack", "discord"].into_iter().find(|style| webhook.contains(style)).unwrap_or("json");
+        text.section(
+            "Who hears of incidents.",
+            "notify.me",
+            &[("webhook", quoted(webhook)), ("style", quoted(style))],
+        );
+    }
+    if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
+        text.section("", "watch", &[("ssh_port", port.to_string())]);
+    }
+    let ports = plan.ports.iter().map(u16::to_string).chain(plan.open.iter().cloned());
+    let allow = list(&Vec::from_iter(["ssh".into()].into_iter().chain(ports)));
+    text.section(
+        "These ports were open before. All others are closed: remove what you do not need.",
+        "firewall",
+        &[("allow", allow)],
+    );
+    text.text
+}
+
+impl Text {
+    /// Returns those that the endpoint needs.
+    fn services(&mut self, plan: &Plan, choices: &Choices) -> Vec<String> {
+        let url = if plan.ports.contains(&443) { "https://127.0.0.1:443/" } else { "http://127.0.0.1:80/" };
+        let host = quoted(choices.domains.first().map_or("", String::as_str));
+        // The front page needs the database, so the check outlasts its failover.
+        let check = [
+            ("check", format!("{{ http = \"{url}\", host = {host}, expect = [200, 499] }}")),
+            ("every", quoted("1s")),
+            ("timeout", quoted("10s")),
+            ("fall", "10".into()),
+        ];
+        let mut needed = Vec::new();
+        if let Some(unit) = &plan.web_server {
+            let (name, port) = (self.name("service", "web"), plan.ports.first().unwrap_or(&80));
+            let keys = [
+                ("check", format!("{{ tcp = {port} }}")),
+                ("restart", format!("{{ unit = {} }}", quoted(unit))),
+            ];
+            self.section("The web server runs on both servers.", &format!("service.{name}"), &keys);
+            needed.push(name);
+        }
+        let mut comment =
+            "These run only on the server that serves the site, so nothing is done twice: see docs/jobs.md.";
+        for job in &plan.jobs {
+            let target = match &job.target {
+                JobTarget::Unit(unit) => ("unit", quoted(unit)),
+                JobTarget::Container(container) => ("container", quoted(container)),
+            };
+            let (name, mut keys) = (self.name("service", &job.name), vec![("run", quoted("holder")), target]);
+            if plan.front().is_some_and(|front| std::ptr::eq(front, job)) {
+                keys.extend(check.clone());
+                needed.insert(0, name.clone());
+            }
+            self.section(std::mem::take(&mut comment), &format!("service.{name}"), &keys);
+        }
+        needed
+    }
+
+    fn endpoint(&mut self, plan: &Plan, choices: &Choices, needed: &[String]) {
+        let Choices { domains, dns, zone, dns_server, .. } = choices;
+        let server =
+            dns_server.as_ref().map(|server| format!(", server = {}", quoted(server))).unwrap_or_default();
+        let dns = format!(
+            "{{ service = {}, zone = {}{server}, token_file = \"/etc/stead/{TOKEN_FILE}\" }}",
+            quoted(dns),
+            quoted(zone)
+        );
+        let mut keys = Vec::from_iter(domains.first().map(|host| ("host", quoted(host))));
+        keys.extend(
+            domains.get(1..).filter(|aliases| !aliases.is_empty()).map(|aliases| ("aliases", list(aliases))),
+        );
+        keys.extend([
+            ("ports", format!("{:?}", Vec::from_iter(&plan.ports))),
+            ("services", list(needed)),
+            ("dns", dns),
+        ]);
+        self.section(
+            "Where visitors arrive. Each server forwards them to the one that serves the site.",
+            &format!("endpoint.{ENDPOINT}"),
+            &keys,
+        );
+    }
+
+    fn data(&mut self, plan: &Plan, choices: &Choices) {
+        let [first, standby, witness] = choices.servers.clone();
+        let (on, mut ports) = (("on", list(&[first, standby.clone()])), FIRST_DATABASE_PORT..);
+        for place in plan.places.iter().filter(|place| place.fate.is_backed_up()) {
+            let (mut keys, mut proof) = (vec![on.clone()], list(std::slice::from_ref(&standby)));
+            let file = place.path.trim_end_matches("/_data").rsplit('/').next().unwrap_or_default();
+            let (table, name) = if let Fate::Database(installation) = &place.fate {
+                keys.extend(
+                    keys_of(installation)
+                        .into_iter()
+                        .chain(ports.next().map(|port| ("port", port.to_string()))),
+                );
+                ("database", self.name("data", &place.user))
+            } else {
+                let is_directory = matches!(place.fate, Fate::Directory { .. });
+                let is_of_root = matches!(
+                    place.fate,
+                    Fate::Directory { is_of_root: true } | Fate::Sqlite { is_of_root: true }
+                );
+                keys.push((if is_directory { "path" } else { "sqlite" }, quoted(&place.path)));
+                keys.extend(is_of_root.then(|| ("root", "true".into())));
+                // A directory may be empty.
+                proof += if is_directory { ", least = 0" } else { "" };
+                ("files", self.name("data", file))
+            };
+            self.section(
+                &format!("Data of {}, and its backup.", place.user),
+                &format!("{table}.{name}"),
+                &keys,
+            );
+            let to = list(&[standby.clone(), witness.clone()]);
+            self.section(
+                "",
+                &format!("backup.{name}"),
+                &[("to", to), ("prove", format!("{{ on = {proof} }}"))],
+            );
+        }
+    }
+
+    fn release(&mut self, plan: &Plan, choices: &Choices) {
+        let paths = |is_release: bool| {
+            plan.places.iter().filter(move |place| (place.fate == Fate::Release) == is_release)
+        };
+        let is_inside = |path: &str| paths(true).any(|outer| is_within(path, &outer.path));
+        // The release leaves out shared files by itself.
+        let own = paths(false).filter(|place| {
+            !matches!(place.fate, Fate::Directory { .. } | Fate::Sqlite { .. }) && is_inside(&place.path)
+        });
+        let ignore = own.flat_map(|place| {
+            [place.path.clone()]
+                .into_iter()
+                .chain(matches!(place.fate, Fate::Database(_)).then(|| format!("{}.stead", place.path)))
+        });
+        let lists = [
+            ("paths", Vec::from_iter(paths(true).map(|place| place.path.clone()))),
+            ("ignore", ignore.collect()),
+            ("packages", plan.release.packages.iter().cloned().collect()),
+            ("units", plan.release.units.iter().cloned().collect()),
+            ("images", plan.release.images.iter().cloned().collect()),
+        ];
+        let mut keys = Vec::from_iter(
+            lists.iter().filter(|(_, all)| !all.is_empty()).map(|(key, all)| (*key, list(all))),
+        );
+        keys.extend(
+            (!choices.reload.is_empty())
+                .then(|| ("reload", format!("{{ command = {} }}", list(&choices.reload)))),
+        );
+        self.section(
+            "Code and settings. Run `stead sync` after each deployment: see docs/releases.md.",
+            "release",
+            &keys,
+        );
+    }
+
+    fn section(&mut self, comment: &str, table: &str, keys: &[(&str, String)]) {
+        let mut lines = Lines::under(&format!("[{table}]"));
+        keys.iter().for_each(|(key, value)| lines.set(key, value));
+        let comment = if comment.is_empty() {
+            String::new()
+        } else {
+            format!("# {}\n", comment.replace(char::is_control, " "))
+        };
+        self.text += &format!("\n{comment}{}", lines.0);
+    }
+
+    /// A valid name that is like `wanted`, and new in its `group`.
+    fn name(&mut self, group: &str, wanted: &str) -> String {
+        let lower = wanted.to_lowercase();
+        let words =
+            Vec::from_iter(lower.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()));
+        let stem = String::from_iter(
+            if words.is_empty() { group.into() } else { words.join("-") }.chars().take(NAME_BYTES_MAX - 4),
+        );
+        let mut candidates =
+            [stem.clone()].into_iter().chain((2_u16..).map(|number| format!("{stem}-{number}")));
+        candidates.find(|name| self.names.insert(format!("{group} {name}"))).unwrap_or_default()
+    }
+}

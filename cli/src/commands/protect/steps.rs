@@ -1,0 +1,416 @@
+//! Carries a site out, step by step. Most steps are ordinary commands of stead, which it shows and runs.
+//!
+//! **Invariant.** Each step can be repeated, and the site keeps running if the command ends at any point.
+
+use super::containers::volume_path;
+use super::overrides::Managed;
+use super::site_text::ENDPOINT;
+use super::stages::Stage;
+use super::survey::Survey;
+use crate::agreement::Agreement;
+use crate::commands::shared::change::until_within;
+use crate::commands::shared::session::Session;
+use crate::exit::{Exit, Failure};
+use crate::features::database::view::databases;
+use crate::output::note;
+use crate::site_file::SiteFile;
+use crate::{progress, view};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use stead_deploy::servers::ssh::quoted;
+use stead_deploy::servers::{Host, RemoteError, application};
+use stead_proto::features::backup::BackupSeen;
+use stead_proto::features::database::spec::Engine;
+use stead_proto::id::Name;
+use stead_proto::site::Site;
+use tokio::process::Command;
+
+/// For a restart of a database, or of a service.
+const SOON: Duration = Duration::from_secs(120);
+/// For the first copy of all data. The same command waits again.
+const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
+/// The agent's sandbox makes these read-only.
+const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
+pub(super) const AGAIN: &str = "Run the same command again to go on.";
+
+pub(super) struct Server {
+    pub(super) name: Name,
+    pub(super) host: Host,
+    pub(super) survey: Survey,
+}
+
+pub(super) struct Steps<'a> {
+    pub(super) first: &'a Server,
+    pub(super) standby: &'a Server,
+    pub(super) file: &'a SiteFile,
+    pub(super) path: &'a Path,
+    /// The variables that tell each command the mesh and the ssh command.
+    pub(super) variables: [(&'static str, String); 2],
+}
+
+impl Steps<'_> {
+    /// `servers` are the arguments of `stead deploy` that name them.
+    pub(super) async fn deploy(&self, servers: &[String]) -> Result<(), Failure> {
+        heading(1, "Install stead beside the running site");
+        for server in [self.first, self.standby] {
+            let directories = self.sandboxed();
+            if !directories.is_empty() {
+                application::open_sandbox(&server.host, &Vec::from_iter(directories))
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+        if !self.projects().is_empty() {
+            let is_docker =
+                |package: &&String| ["docker", "containerd"].iter().any(|start| package.starts_with(start));
+            let packages =
+                Vec::from_iter(self.first.survey.installed.iter().filter(is_docker).map(String::as_str));
+            progress::during("installing Docker", application::install_docker(&self.standby.host, &packages))
+                .await
+                .map_err(failed)?;
+        }
+        let (site, servers) = (self.interim_file(Stage::Mesh)?, servers.iter().map(String::as_str));
+        let words =
+            Vec::from_iter(["deploy"].into_iter().chain(servers).chain(["--site", site.path(), "--yes"]));
+        // The standby lacks the application, which is something left to do.
+        self.stead(&words, &[Exit::Degraded]).await.map(drop)
+    }
+
+    /// Goes on after the stage that the mesh has `reached`. Returns whether the site can be left alone; `None` if a step waits for the operator.
+    pub(super) async fn protect(&self, session: &Session, reached: Stage) -> Result<Option<bool>, Failure> {
+        if reached <= Stage::Copies {
+            self.copy_release_and_files(session, reached).await?;
+        }
+        if reached <= Stage::Databases {
+            self.adopt_databases(session, reached).await?;
+        }
+        if reached <= Stage::Standby {
+            self.copy_databases(session, reached).await?;
+            if let Some(lines) = self.settings_to_change() {
+                note(&lines);
+                return Ok(None);
+            }
+        }
+        self.prove_backups(session).await?;
+        heading(6, "Add the standby to the domain, and turn the firewall on");
+        if reached < Stage::Whole {
+            self.stead(&["sync", "--yes"], &[]).await?;
+            self.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
+        }
+        self.wait(session, SOON, "the mesh is healthy", |mesh| {
+            view::advice::problems(&view::mesh(mesh), mesh).1.is_empty()
+                && view::mesh(mesh).health == crate::json::Health::Ok
+        })
+        .await?;
+        heading(7, "Move the site to the standby and back");
+        self.stead(&["drill", ENDPOINT], &[]).await?;
+        heading(8, "Check whether the site can run without you");
+        Ok(Some(self.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok))
+    }
+
+    async fn copy_release_and_files(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
+        heading(2, "Copy the code and the files to the standby");
+        let standby = self.standby;
+        self.drain(session, true).await?;
+        for managed in self.projects() {
+            let file = managed.project.override_file();
+            application::write_override(&self.first.host, &file, &managed.text()).await.map_err(failed)?;
+            self.make_volumes_and_networks(&managed).await.map_err(failed)?;
+        }
+        self.apply(Stage::Copies, reached).await?;
+        self.stead(&["sync", "--yes"], &[]).await?;
+        let has_files = |mesh: &Agreement<'_>| {
+            let report = mesh
+                .state()
+                .and_then(|state| mesh.recent_report_of(state.member_named(standby.name.as_str())?.id));
+            let has = |name| {
+                report
+                    .and_then(|report| report.files.get(name))
+                    .is_some_and(|seen| seen.waiting == 0 && seen.has_all(2))
+            };
+            self.site().files.keys().all(has)
+        };
+        self.wait(session, COPIED_WITHIN, "the standby has all files", has_files).await?;
+        // Only now: Docker fills an empty volume with the image's files, which would then reach the first server.
+        let create = Vec::from_iter(
+            self.projects().iter().map(|managed| managed.project.command("create", managed.services())),
+        );
+        progress::during(
+            "making the containers",
+            application::docker(&standby.host, "make the containers", &create),
+        )
+        .await
+        .map_err(failed)
+    }
+
+    /// Docker would give a volume that it finds there to root.
+    async fn make_volumes_and_networks(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
+        let mut commands = Vec::new();
+        for (key, volume) in managed.config.volumes.iter().filter(|(_, volume)| volume.driver_opts.is_empty())
+        {
+            let labels = [("project", &managed.project.name), ("volume", key)]
+                .map(|(label, value)| format!("--label=com.docker.compose.{label}={value}"));
+            if !self.standby.survey.places.contains_key(&volume_path(&self.first.survey, &volume.name)) {
+                commands.push(
+                    [["volume".into(), "create".into()], labels, ["--".into(), volume.name.clone()]].concat(),
+                );
+            }
+        }
+        application::docker(&self.standby.host, "make the volumes", &commands).await?;
+        for network in managed.config.networks.values().filter(|network| network.is_external()) {
+            application::make_network(&self.standby.host, &network.name).await?;
+        }
+        Ok(())
+    }
+
+    /// The application keeps its direct way to a database until the relay is there.
+    async fn adopt_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
+        heading(3, "Take the databases over; visitors wait for a moment");
+        self.apply(Stage::Databases, reached).await?;
+        let up = async |services: for<'m> fn(&Managed<'m>) -> Vec<&'m str>| {
+            let projects = self.projects();
+            let named = projects
+                .iter()
+                .map(|managed| (managed.project, services(managed)))
+                .filter(|(_, names)| !names.is_empty());
+            let commands =
+                Vec::from_iter(named.map(|(project, names)| project.command("up --detach --no-deps", names)));
+            let started = application::docker(
+                &self.first.host,
+                "start the containers with stead's override",
+                &commands,
+            );
+            progress::during("restarting containers", started).await.map_err(failed)
+        };
+        // The agent has then written what the container needs at its start.
+        let is_expected = |mesh: &Agreement<'_>| {
+            let report = mesh
+                .state()
+                .and_then(|state| mesh.recent_report_of(state.member_named(self.first.name.as_str())?.id));
+            self.site()
+                .databases
+                .keys()
+                .all(|name| report.is_some_and(|report| report.database(name).is_some()))
+        };
+        self.wait(session, SOON, "the agent looks for the databases", is_expected).await?;
+        up(|managed| managed.databases.iter().map(|(service, ..)| *service).collect()).await?;
+        let are_served = |mesh: &Agreement<'_>| {
+            databases(mesh)
+                .iter()
+                .all(|database| database.servers.iter().any(|server| server.state == "primary"))
+        };
+        self.wait(session, SOON, "the databases are served", are_served).await?;
+        up(|managed| managed.jobs.iter().copied().collect()).await
+    }
+
+    async fn copy_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
+        heading(4, "Copy the databases to the standby");
+        self.apply(Stage::Standby, reached).await?;
+        self.drain(session, false).await?;
+        let has_copy = |mesh: &Agreement<'_>, name: &Name| {
+            databases(mesh).iter().any(|database| {
+                database.name == name.as_str() && database.servers.iter().any(|server| server.synchronous)
+            })
+        };
+        for (name, _) in
+            self.site().databases.iter().filter(|(_, spec)| spec.installation.bridged().is_none())
+        {
+            // Its package has made an empty database there.
+            if !has_copy(&Agreement::of(&session.ask().await), name) {
+                self.stead(&["database", "replace", name.as_str(), "--on", self.standby.name.as_str()], &[])
+                    .await?;
+            }
+        }
+        let are_copied = |mesh: &Agreement<'_>| self.site().databases.keys().all(|name| has_copy(mesh, name));
+        self.wait(session, COPIED_WITHIN, "the standby has all databases", are_copied).await
+    }
+
+    /// The agents make and prove the first ones by themselves.
+    async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
+        heading(5, "Make a backup, and restore it as a proof");
+        let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
+            let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
+            nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
+        };
+        let names = || self.site().backups.keys();
+        let have_ended = |mesh: &Agreement<'_>| {
+            names().all(|name| {
+                is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
+            })
+        };
+        self.wait(session, COPIED_WITHIN, "the backups are proven", have_ended).await?;
+        for name in names() {
+            if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
+                self.stead(&["backup", "run", name.as_str(), "--prove"], &[]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What the operator must do for an application outside containers, unless he has done it.
+    fn settings_to_change(&self) -> Option<String> {
+        let spec = self.site().databases.values().find(|spec| spec.installation.bridged().is_none())?;
+        let settings = &self.first.survey.database_settings;
+        if settings.iter().any(|setting| setting.names_relay) {
+            return None;
+        }
+        let lines = String::from_iter(
+            settings.iter().map(|setting| format!("\n  {}, line {}", setting.file, setting.line)),
+        );
+        let place = if lines.is_empty() {
+            " stead has not found that setting; keep it in a file such as .env."
+        } else {
+            &lines
+        };
+        let socket = if spec.engine() == Engine::MariaDb {
+            " Do not write `localhost`, which means the socket."
+        } else {
+            ""
+        };
+        Some(format!(
+            "\nOne change is left for you. On {}, point the application to the database at 127.0.0.1, port {}, and restart it.{socket}{place}\n{AGAIN}",
+            self.first.name, spec.port
+        ))
+    }
+
+    async fn drain(&self, session: &Session, is_wanted: bool) -> Result<(), Failure> {
+        let (answers, name) = (session.ask().await, self.standby.name.as_str());
+        let standing =
+            Agreement::of(&answers).state().and_then(|state| Some(state.member_named(name)?.standing));
+        if (standing == Some(stead_proto::roster::Standing::Drained)) != is_wanted {
+            self.stead(&[if is_wanted { "drain" } else { "undrain" }, name], &[]).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, stage: Stage, reached: Stage) -> Result<(), Failure> {
+        if reached < stage {
+            // The standby is not meant to pass the checks yet.
+            self.stead(&["apply", self.interim_file(stage)?.path(), "--yes", "--allow-failing-checks"], &[])
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn wait(
+        &self,
+        session: &Session,
+        within: Duration,
+        what: &str,
+        is_so: impl Fn(&Agreement<'_>) -> bool,
+    ) -> Result<(), Failure> {
+        let waiting = format!("waiting until {what}");
+        let is_reached = tokio::select! {
+            is_reached = until_within(session, within, &waiting, |mesh| mesh.state().is_some() && is_so(mesh)) => is_reached,
+            _ = tokio::signal::ctrl_c() => return Err(Failure::Failed(format!("interrupted. {AGAIN}"))),
+        };
+        if is_reached {
+            return Ok(());
+        }
+        let advice = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
+        Err(Failure::Failed(format!("gave up {waiting}:\n- {advice}\nCorrect that. {AGAIN}")))
+    }
+
+    /// Runs a command, which gets Ctrl-C too and cleans up by itself. Its output is no part of this command's result.
+    async fn stead(&self, words: &[&str], also_fine: &[Exit]) -> Result<Exit, Failure> {
+        let is_plain = |word: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@=:".contains(c));
+        let line = Vec::from_iter(
+            words.iter().map(|word| if is_plain(word) { (*word).into() } else { quoted(word) }),
+        )
+        .join(" ");
+        note(&format!("$ stead {line}"));
+        let running = async {
+            let mut command = Command::new(std::env::current_exe()?);
+            let mut output = std::pin::pin!(
+                command.args(words).envs(self.variables.clone()).stdin(Stdio::null()).output()
+            );
+            tokio::select! {
+                biased;
+                _ = tokio::signal::ctrl_c() => output.await.map(|output| (output, true)),
+                output = &mut output => output.map(|output| (output, false)),
+            }
+        };
+        let ended = progress::during("running", running).await;
+        let (output, is_interrupted) =
+            ended.map_err(|error| Failure::Failed(format!("cannot run stead: {error}")))?;
+        let exit =
+            [Exit::Ok].iter().chain(also_fine).find(|exit| Some(exit.code().into()) == output.status.code());
+        // The others advise the operator to do what the next steps do.
+        let is_shown = exit.is_none() || matches!(words.first(), Some(&("drill" | "away")));
+        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+        said.lines()
+            .filter(|line| is_shown || (line.starts_with("warning:") && !line.contains("health check")))
+            .for_each(note);
+        if is_interrupted {
+            return Err(Failure::Failed(format!("interrupted. {AGAIN}")));
+        }
+        exit.copied().ok_or_else(|| {
+            Failure::Failed(format!("`stead {line}` did not succeed. Correct what it says above. {AGAIN}"))
+        })
+    }
+
+    /// Beside the operator's file, where `deploy` and `apply` look for secrets.
+    fn interim_file(&self, stage: Stage) -> Result<InterimFile, Failure> {
+        let path = self.path.with_added_extension("interim");
+        let written = crate::file::replace(&path, stage.text(self.site()).as_bytes());
+        written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
+        Ok(InterimFile(path.to_string_lossy().into()))
+    }
+
+    /// The directories that the agent must write to, and that its sandbox would not let it.
+    fn sandboxed(&self) -> BTreeSet<&str> {
+        let has_mysqld = |is_mysql| {
+            let installations = self.site().databases.values().map(|spec| &spec.installation);
+            installations.into_iter().any(|it| {
+                it.bridged().is_none() && it.engine() == Engine::MariaDb && it.is_mysql() == is_mysql
+            })
+        };
+        let settings = [("/etc/mysql/mariadb.conf.d", false), ("/etc/mysql/mysql.conf.d", true)];
+        let projects = self.first.survey.projects.iter().map(|project| project.directory.as_str());
+        let mut all =
+            BTreeSet::from_iter(projects.chain(self.site().files.values().map(|spec| spec.directory())));
+        all.extend(settings.into_iter().filter(|(_, is_mysql)| has_mysqld(*is_mysql)).map(|(path, _)| path));
+        let outer = all.clone();
+        all.retain(|path| {
+            let is_below = |other: &&str| other != path && super::survey::is_within(path, other);
+            READ_ONLY.iter().any(is_below)
+                && !outer.iter().any(is_below)
+                && stead_proto::site::values::is_plain_path(path)
+        });
+        all
+    }
+
+    fn projects(&self) -> Vec<Managed<'_>> {
+        Managed::all(&self.first.survey, self.site())
+    }
+
+    const fn site(&self) -> &Site {
+        &self.file.site
+    }
+}
+
+/// It is deleted when it is dropped.
+struct InterimFile(String);
+
+impl InterimFile {
+    fn path(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Drop for InterimFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+fn heading(number: u8, text: &str) {
+    note(&format!("\nStep {number} of 8: {text}"));
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn failed(error: RemoteError) -> Failure {
+    Failure::Failed(format!("{error}\n{AGAIN}"))
+}

@@ -1,0 +1,187 @@
+//! What runs on a server, as `application.sh` prints it.
+//!
+//! **Invariant.** All of it is a server's word. A path reaches a command or site.toml only quoted.
+
+use super::compose::{Container, Project};
+use crate::exit::Failure;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// Such as `debian 13`.
+    pub(super) system: String,
+    pub(super) machine: String,
+    pub(super) free_kb: u64,
+    /// IPv4 networks and addresses that have a route.
+    pub(super) routes: Vec<String>,
+    /// The packages that somebody has asked for.
+    pub(super) chosen: BTreeSet<String>,
+    pub(super) installed: BTreeSet<String>,
+    pub(super) listeners: Vec<Listener>,
+    /// The host names in the settings of web servers.
+    pub(super) names: BTreeSet<String>,
+    /// Where Docker keeps its volumes.
+    pub(super) docker_root: String,
+    pub(super) projects: Vec<Project>,
+    pub(super) containers: Vec<Container>,
+    /// The ID to which each image's name leads now.
+    pub(super) images: BTreeMap<String, String>,
+    /// By container: files that it has written outside its volumes.
+    pub(super) layers: BTreeMap<String, Vec<String>>,
+    /// Mounts that belong to the system, such as Docker's socket.
+    pub(super) system_paths: BTreeSet<String>,
+    /// Volumes with data that no container uses.
+    pub(super) unused: Vec<String>,
+    pub(super) units: Vec<Unit>,
+    /// Units, each with a path that it names.
+    pub(super) uses: Vec<(String, String)>,
+    /// Packages, each with a path of its settings.
+    pub(super) settings: Vec<(String, String)>,
+    /// Directories that look like a site or its data.
+    pub(super) found: Vec<String>,
+    pub(super) sessions: Option<String>,
+    /// Crontabs, each with the number of its lines that lack `stead if-holder`.
+    pub(super) crontabs: Vec<(String, u32)>,
+    pub(super) database_settings: Vec<DatabaseSetting>,
+    /// By real path.
+    pub(super) places: BTreeMap<String, Facts>,
+    /// The real path of each that has a link in it.
+    pub(super) links: BTreeMap<String, String>,
+    /// SQLite databases, each with the owner of its directory.
+    pub(super) sqlite: BTreeMap<String, u32>,
+    /// Files of other stores, and files that a program keeps open for writing.
+    pub(super) stores: BTreeSet<String>,
+}
+
+/// About a file, or a directory and all below it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) is_directory: bool,
+    pub(super) owner: u32,
+    pub(super) has_other_owners: bool,
+    pub(super) files: usize,
+    pub(super) kb: u64,
+    pub(super) has_code: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Listener {
+    pub(super) is_tcp: bool,
+    pub(super) is_public: bool,
+    pub(super) port: u16,
+    /// Empty if it is in none.
+    pub(super) unit: String,
+}
+
+/// A running service, or a service or timer that the operator has written.
+#[derive(Clone, Debug)]
+pub(super) struct Unit {
+    pub(super) name: String,
+    pub(super) is_own: bool,
+    /// Itself, or the service that a timer starts.
+    pub(super) started: String,
+    pub(super) command: String,
+}
+
+/// A line that may tell an application where its database is.
+#[derive(Clone, Debug)]
+pub(super) struct DatabaseSetting {
+    pub(super) file: String,
+    pub(super) line: u32,
+    pub(super) names_relay: bool,
+}
+
+impl Survey {
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        let (mut survey, mut is_whole) = (Self::default(), false);
+        for line in text.lines().filter(|line| !line.is_empty()) {
+            is_whole = line == "end";
+            if !is_whole && survey.take(&Vec::from_iter(line.split('\t'))).is_none() {
+                // The rest of the line may hold a container's passwords.
+                let kind = line.split('\t').next().unwrap_or_default();
+                return Err(Failure::Failed(format!(
+                    "cannot read the server's answer about {:?}. Does a file name have a tab or a line end in it?",
+                    String::from_iter(kind.chars().take(40))
+                )));
+            }
+        }
+        is_whole.then_some(survey).ok_or_else(|| Failure::Failed("the server's answer is incomplete".into()))
+    }
+
+    fn take(&mut self, fields: &[&str]) -> Option<()> {
+        match *fields {
+            ["system", system, machine, free] => {
+                (self.system, self.machine, self.free_kb) =
+                    (system.into(), machine.into(), free.parse().ok()?);
+            }
+            ["route", route] => self.routes.push(route.into()),
+            ["chosen", package] => _ = self.chosen.insert(package.into()),
+            ["installed", package] => _ = self.installed.insert(package.into()),
+            ["listener", protocol, address, port, unit] => {
+                let is_local =
+                    ["127.", "[::1]", "[fe80", "[::ffff:127."].iter().any(|start| address.starts_with(start));
+                let (is_tcp, port) = (protocol == "tcp", port.parse().ok()?);
+                self.listeners.push(Listener { is_tcp, is_public: !is_local, port, unit: unit.into() });
+            }
+            ["name", name] => _ = self.names.insert(name.to_lowercase()),
+            ["docker", root, _] => self.docker_root = root.into(),
+            ["project", name, directory, is_loaded, config, ref options @ ..] => {
+                self.projects.push(Project::new(name, directory, is_loaded == "1", config, options));
+            }
+            ["container", json] => self.containers.push(serde_json::from_str(json).ok()?),
+            ["image", name, id] => _ = self.images.insert(name.into(), id.into()),
+            ["layer", container, path] => {
+                self.layers.entry(container.trim_start_matches('/').into()).or_default().push(path.into());
+            }
+            ["system-path", path] => _ = self.system_paths.insert(path.into()),
+            ["unused", path] => self.unused.push(path.into()),
+            ["unit", name, is_own, started, command] => {
+                let (name, started, command) = (name.into(), started.into(), command.into());
+                self.units.push(Unit { name, is_own: is_own == "1", started, command });
+            }
+            ["uses", unit, path] => self.uses.push((unit.into(), path.into())),
+            ["settings", package, path] => self.settings.push((package.into(), path.into())),
+            ["found", path] => self.found.push(path.into()),
+            ["sessions", path] => self.sessions = Some(path.into()),
+            ["cron", path, lines] => self.crontabs.push((path.into(), lines.parse().ok()?)),
+            ["setting", file, line, names_relay] => {
+                let (file, line) = (file.into(), line.parse().ok()?);
+                self.database_settings.push(DatabaseSetting { file, line, names_relay: names_relay == "1" });
+            }
+            ["place", path, kind, owner, others, files, kb, has_code] => {
+                let facts = Facts {
+                    is_directory: kind == "d",
+                    owner: owner.parse().ok()?,
+                    has_other_owners: others != "0",
+                    files: files.parse().ok()?,
+                    kb: kb.parse().ok()?,
+                    has_code: has_code == "1",
+                };
+                self.places.insert(path.into(), facts);
+            }
+            ["link", path, real] => _ = self.links.insert(path.into(), real.into()),
+            ["sqlite", path, owner] => _ = self.sqlite.insert(path.into(), owner.parse().ok()?),
+            ["store", path] => _ = self.stores.insert(path.into()),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub(super) fn real<'a>(&'a self, path: &'a str) -> &'a str {
+        self.links.get(path).map_or(path, String::as_str)
+    }
+
+    /// The containers of one service, without those of `docker compose run`.
+    pub(super) fn containers_of<'a>(
+        &'a self,
+        project: &'a Project,
+        service: &'a str,
+    ) -> impl Iterator<Item = &'a Container> {
+        self.containers.iter().filter(move |container| container.service_in(&project.name) == Some(service))
+    }
+}
+
+/// Also if both are the same.
+pub(super) fn is_within(path: &str, directory: &str) -> bool {
+    std::path::Path::new(path).starts_with(directory)
+}

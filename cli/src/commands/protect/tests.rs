@@ -1,0 +1,191 @@
+//! Plans for surveys of typical servers.
+
+use super::*;
+use serde_json::{Value, json};
+use site_text::Choices;
+use stead_proto::site::Site;
+
+const VOLUMES: &str = "/var/lib/docker/volumes";
+
+#[test]
+fn a_compose_project_becomes_a_valid_site_with_a_cold_standby() {
+    let (survey, plan) = planned(&shop(), "");
+    assert_eq!(plan.obstacles, Vec::<String>::new());
+    let file = site_of(&plan);
+    let projects = Managed::all(&survey, &file.site);
+    insta::assert_snapshot!(
+        [Shown::of("old", &plan, &survey).render(), file.text.clone(), projects[0].text()].join("\n----\n")
+    );
+}
+
+#[test]
+fn what_stead_cannot_copy_is_named() {
+    let volume = format!("{VOLUMES}/shop_uploads/_data");
+    for (lines, reason) in [
+        (format!("store|{volume}/index.bolt"), "index.bolt belongs to a store"),
+        (format!("place|{volume}|d|0|3|10|40|0"), "files of other users"),
+        (format!("place|{volume}|d|33|0|200001|40|0"), "more than 200000 files"),
+        ("layer|/shop-app-1|/app/public/photo.jpg".into(), "/app/public/photo.jpg outside its volumes"),
+        (format!("unused|{VOLUMES}/old/_data"), "no container uses"),
+        ("cron|/var/spool/cron/crontabs/root|1".into(), "if-holder"),
+        ("unit|mongod.service|0|mongod.service|mongod".into(), "cannot copy this store"),
+        ("unit|redis-server.service|0|redis-server.service|redis".into(), "--cache redis-server"),
+        ("place|/opt/tool|d|0|0|5|40|0\nfound|/opt/tool".into(), "nothing that runs names it"),
+        (format!("container|{}", container("other", None, "mongo")), "in no Compose project"),
+    ] {
+        let (_, plan) = planned(&shop(), &lines);
+        let uncovered = Vec::from_iter(plan.uncovered().map(|place| format!("{:?}", place.fate)));
+        assert!(matches!(&uncovered[..], [only] if only.contains(reason)), "{lines}: {uncovered:?}");
+    }
+}
+
+#[test]
+fn redis_is_covered_only_as_a_declared_cache_and_its_files_stay_out_of_the_release() {
+    let mut config = shop();
+    config["services"]["redis"] = json!({ "image": "redis:7", "volumes": [{ "type": "bind", "source": "/srv/shop/redis", "target": "/data" }] });
+    let (survey, plan) = planned(&config, "");
+    assert_eq!(plan.uncovered().count(), 1);
+    let plan = plan_for(&survey, None, &["redis".into()]);
+    assert!(plan.uncovered().next().is_none() && plan.obstacles.is_empty());
+    assert!(site_of(&plan).site.release.unwrap().ignore.contains("/srv/shop/redis"));
+    assert!(plan_for(&survey, None, &["rediss".into()]).obstacles[0].contains("no service"));
+}
+
+#[test]
+fn a_container_is_not_made_anew_from_another_image_or_other_variables() {
+    let newer = planned(&shop(), "image|postgres:17-alpine|sha256:newer").1;
+    let mut config = shop();
+    config["services"]["db"]["environment"] = json!({ "POSTGRES_PASSWORD": "" });
+    for plan in [newer, planned(&config, "").1] {
+        assert!(
+            matches!(&plan.obstacles[..], [only] if only.starts_with("The container of db differs")),
+            "{:?}",
+            plan.obstacles
+        );
+    }
+}
+
+#[test]
+fn a_standby_must_be_empty_alike_and_large_enough() {
+    let (first, _) = planned(&shop(), "");
+    let obstacles = |lines: &str| plan_for(&first, Some(&survey(lines)), &[]).obstacles.concat();
+    assert_eq!(obstacles("system|ubuntu 24.04|x86_64|20000000"), "", "containers bring their own system");
+    for (lines, reason) in [
+        ("system|debian 13|aarch64|20000000", "needs debian 13 on x86_64"),
+        ("system|debian 13|x86_64|2000000", "2.0 GB free"),
+        ("system|debian 13|x86_64|20000000\nlistener|tcp|0.0.0.0|80|nginx.service", "not empty"),
+        ("system|debian 13|x86_64|20000000\nunit|mariadb.service|0|mariadb.service|mariadbd", "not empty"),
+    ] {
+        assert!(obstacles(lines).contains(reason), "{lines}: {}", obstacles(lines));
+    }
+}
+
+#[test]
+fn the_network_of_a_database_avoids_the_routes_of_the_server() {
+    let site = site_of(&planned(&shop(), "route|10.0.0.0/8\nroute|192.168.213.7").1).site;
+    assert_eq!(
+        site.databases.values().next().unwrap().installation.network().unwrap().to_string(),
+        "192.168.214.0/24"
+    );
+}
+
+#[test]
+fn units_outside_containers_become_jobs_and_a_release() {
+    let first = survey(
+        "system|debian 13|x86_64|9\nchosen|nginx\nchosen|grub-pc\nchosen|curl\nname|www.example.org\nlistener|tcp|0.0.0.0|2222|ssh.service
+         listener|tcp|0.0.0.0|443|nginx.service\nlistener|tcp|127.0.0.1|8000|shop.service\nlistener|udp|0.0.0.0|51820|
+         unit|nginx.service|0|nginx.service|nginx\nunit|cron.service|0|cron.service|cron\nunit|shop.service|1|shop.service|/srv/shop/run
+         unit|mail.timer|1|mail.service|send\nunit|postgresql@17-main.service|0|postgresql@17-main.service|pg_ctlcluster
+         uses|nginx.service|/etc/nginx\nplace|/etc/nginx|d|0|0|9|40|0\nuses|shop.service|/srv/shop\nplace|/srv/shop|d|0|2|9|40|1
+         place|/srv/shop/media|d|33|0|2|8|0\nfound|/srv/shop\nsqlite|/srv/shop/media/cache.db|33",
+    );
+    let plan = plan_for(&first, Some(&survey("system|debian 13|x86_64|20000000\ninstalled|curl")), &[]);
+    assert_eq!(plan.uncovered().count() + plan.obstacles.len(), 0, "{plan:?}");
+    insta::assert_snapshot!(site_of(&plan).text);
+}
+
+#[test]
+fn each_interim_site_is_valid_and_keeps_the_domain_on_one_server() {
+    let whole = site_of(&planned(&shop(), "").1).site;
+    let interim = |stage: Stage| -> Site { SiteFile::parse("interim", &stage.text(&whole)).unwrap().site };
+    for site in [Stage::Mesh, Stage::Copies, Stage::Databases, Stage::Standby].map(interim) {
+        assert!(
+            site.endpoints.values().all(|endpoint| endpoint.forward.is_none()) && site.firewall.is_none()
+        );
+    }
+    assert!(
+        interim(Stage::Copies).release.unwrap().reload.is_none()
+            && interim(Stage::Copies).databases.is_empty()
+    );
+}
+
+#[test]
+fn a_broken_answer_is_refused_without_showing_its_secrets() {
+    assert!(Survey::parse("system\tdebian 13\tx86_64\t9\n").unwrap_err().to_string().contains("incomplete"));
+    assert!(
+        !Survey::parse("container\t{\"PASSWORD=secret\nend\n").unwrap_err().to_string().contains("secret")
+    );
+}
+
+fn shop() -> Value {
+    let volume = |source, target| json!([{ "type": "volume", "source": source, "target": target }]);
+    json!({
+        "services": {
+            "app": {
+                "image": "shop", "networks": { "default": null }, "volumes": volume("uploads", "/uploads"),
+                "ports": [{ "published": "443", "protocol": "tcp" }, { "published": "9000", "host_ip": "127.0.0.1" }],
+                "labels": { "traefik.http.routers.shop.rule": "Host(`www.example.org`)" },
+            },
+            "db": {
+                "image": "postgres:17-alpine", "networks": { "default": { "aliases": ["pg"] } }, "volumes": volume("db", "/var/lib/postgresql/data"),
+                "environment": { "POSTGRES_PASSWORD": "a$$b" }, "ports": [{ "published": "5432" }],
+            },
+        },
+        "volumes": { "db": { "name": "shop_db" }, "uploads": { "name": "shop_uploads" } },
+    })
+}
+
+fn container(name: &str, service: Option<&str>, image: &str) -> Value {
+    let labels = service.map(
+        |service| json!({ "com.docker.compose.project": "shop", "com.docker.compose.service": service }),
+    );
+    let config = json!({ "Image": image, "Labels": labels, "Env": ["POSTGRES_PASSWORD=a$b"] });
+    json!({ "Name": format!("/{name}"), "Image": "sha256:same", "State": { "Running": true }, "Config": config, "Mounts": [] })
+}
+
+/// Every service of the project runs. Later `lines` replace earlier facts.
+fn planned(config: &Value, lines: &str) -> (Survey, Plan) {
+    let services = config["services"].as_object().unwrap().iter().map(|(name, service)| {
+        let image = service["image"].as_str().unwrap();
+        format!(
+            "container|{}\nimage|{image}|sha256:same\n",
+            container(&format!("shop-{name}-1"), Some(name), image)
+        )
+    });
+    let survey = survey(&format!(
+        "system|debian 13|x86_64|9\ndocker|/var/lib/docker|2\nproject|shop|/srv/shop|1|{config}|--file|/srv/shop/compose.yaml
+         {}place|{VOLUMES}/shop_uploads/_data|d|0|0|3|2000|0\n{lines}",
+        String::from_iter(services)
+    ));
+    let plan = plan_for(&survey, None, &[]);
+    (survey, plan)
+}
+
+/// A `|` stands for a tab.
+fn survey(lines: &str) -> Survey {
+    let lines = lines.lines().map(|line| line.trim_start().replace('|', "\t") + "\n");
+    Survey::parse(&(String::from_iter(lines) + "end\n")).unwrap()
+}
+
+fn site_of(plan: &Plan) -> SiteFile {
+    let choices = Choices {
+        servers: ["old", "new", "tiny"].map(String::from),
+        domains: plan.names.iter().cloned().collect(),
+        dns: "cloudflare".into(),
+        zone: "example.org".into(),
+        dns_server: None,
+        webhook: Some("https://ntfy.sh/topic".into()),
+        reload: vec!["/bin/true".into()],
+    };
+    SiteFile::parse("site.toml", &site_text::write(plan, &choices)).unwrap()
+}

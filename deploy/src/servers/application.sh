@@ -1,0 +1,169 @@
+# Prints what runs on a server and where it keeps data, one fact on each line, with tabs between its fields. Changes nothing.
+# $MARK is the first line of stead's Compose override.
+set -fu
+PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+export LC_ALL=C
+tab=$(printf '\t')
+newline='
+'
+IFS=$newline
+say() { (IFS=$tab; printf '%s\n' "$*"); }
+tag() { while read -r line; do say "$@" "$line"; done; }
+is_packaged() { dpkg-query --search "$1" > /dev/null 2>&1; }
+is_system() {
+    case $1 in
+    / | /etc | /home | /root | /usr | /var | /var/lib | /var/lib/docker | /var/lib/docker/containers | /var/lib/docker/volumes) ;;
+    /dev | /dev/* | /proc* | /sys | /sys/* | /run | /run/* | /var/run* | /tmp | /tmp/* | /var/log* | /lib/* | /usr/lib/*) ;;
+    /usr/share/* | /usr/bin/* | /etc/localtime | /etc/timezone | /etc/hosts | /etc/passwd | /etc/group | /etc/ssl/certs*) ;;
+    *) return 1 ;;
+    esac
+}
+
+# The files that any program has open for writing.
+open=$(find /proc -mindepth 3 -maxdepth 3 -path '/proc/[0-9]*/fd/*' -type l -perm -u+w -exec stat -L -c '%F %d:%i' {} + 2> /dev/null |
+    sed -n 's/^regular .*file //p' | sort -u | tr '\n' ' ')
+described=$newline
+
+# A directory's owner, size and kind; its SQLite databases; and files that only their own program can copy.
+describe() {
+    set -- "$(realpath -e -- "$1" 2> /dev/null)" "$1"
+    case $described in *"$newline$2$newline"*) return ;; esac
+    described=$described$2$newline
+    if [ -z "$1" ] || is_system "$1" || is_system "$2"; then return; fi
+    [ "$1" = "$2" ] || say link "$2" "$1"
+    code=$(find "$1" -mindepth 1 -maxdepth 1 \( -name '*.php' -o -name '*.py' -o -name package.json -o -name Gemfile -o -name .git \) | head -n 1)
+    find "$1" -xdev -name '.stead-*' -prune -o -printf '%y\t%U\t%k\t%D:%i\t%p\n' 2> /dev/null | TOP=$1 CODE=$code OPEN=$open awk -F '\t' '
+        BEGIN { OFS = FS; for (n = split(ENVIRON["OPEN"], all, " "); n > 0; n--) is_open[all[n]] = 1 }
+        NR == 1 { type = $1; owner = $2 }
+        { kb += $3; files += $1 == "f"; others += $2 != owner && $1 != "l" }
+        $1 != "f" || $5 ~ /([.](log|pid|lock)|-(wal|shm|journal))$/ { next }
+        $5 ~ /\/(PG_VERSION|ibdata1|WiredTiger|MANIFEST-[0-9]+|data[.]mdb)$|[.](bolt|rdb|aof|mv[.]db)$/ || $4 in is_open { if (n++ < 100) print "store", $5; next }
+        $5 ~ /[.](db|db3|sqlite3?|s3db)$/ { if (n++ < 100) print "maybe", $5 }
+        END { print "place", ENVIRON["TOP"], type, owner, others + 0, files + 0, kb + 0, (ENVIRON["CODE"] != "") }' |
+        while IFS=$tab read -r kind rest; do
+            if [ "$kind" != place ] && [ "$(head -c 15 -- "$rest" | tr -d '\0')" = 'SQLite format 3' ]; then
+                say sqlite "$rest" "$(stat -c %u -- "${rest%/*}")"
+            elif [ "$kind" != maybe ]; then
+                say "$kind" "$rest"
+            fi
+        done
+    [ -z "$code" ] || for inner in $(data_below "$1"); do describe "$inner"; done
+}
+
+# Where code keeps what visitors upload: by the usual names, or because it belongs to another user than the code.
+data_below() {
+    find "$1" -mindepth 1 -maxdepth 4 -xdev -type d \( -name '.*' -o -name node_modules -o -name vendor -o -name '*venv' -o -name 'wp-[ai]*' \
+        -o -name plugins -o -name themes -o -name extensions -o -name includes -o -name cache -o -name tmp \) -prune -o \
+        -type d \( -name uploads -o -name media -o -name storage -o -path "$1/data" -o -path "$1/files" -o -path "$1/images" \
+        -o ! -uid "$(stat -c %u "$1")" \) -print -prune
+}
+
+host_names() {
+    grep -Ehs '^[^#]*(server_name|ServerName|ServerAlias)[[:space:]]|^[^#[:space:]].*[{][[:space:]]*$' -- "$@" |
+        grep -Eio '[*a-z0-9][-a-z0-9.]*[.][a-z]{2,}' | sort -u | tag name
+}
+
+uses() {
+    [ -e "$2" ] && ! is_system "$2" || return 0
+    say uses "$1" "$2"
+    describe "$2"
+}
+
+say system "$(. /etc/os-release; echo "$ID ${VERSION_ID:-}")" "$(uname -m)" "$(df -Pk /var/lib | awk 'END { print $4 }')"
+ip -4 -o route show table all 2> /dev/null | awk '$1 ~ /^[0-9]/ { print $1 }' | tag route
+apt-mark showmanual 2> /dev/null | tag chosen
+dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' 2> /dev/null | sed -n 's/^installed //p' | tag installed
+ss -Hlntup | awk '{ pid = match($0, /pid=[0-9]+/) ? substr($0, RSTART + 4, RLENGTH - 4) : 0; print $1 "\t" $5 "\t" pid }' |
+    while IFS=$tab read -r protocol at pid; do
+        say listener "$protocol" "${at%:*}" "${at##*:}" "$(grep -so '[^/]*[.]service' "/proc/$pid/cgroup" | tail -n 1)"
+    done
+
+if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
+    say docker "$root" "$(docker compose version --short 2> /dev/null)"
+    label() { docker container inspect --format "{{index .Config.Labels \"com.docker.compose.project$2\"}}" "$1"; }
+    projects=$newline
+    # The newest container of a project knows best how that is started.
+    for id in $(docker ps --all --quiet); do
+        docker container inspect --format "container$tab{{json .}}" "$id" || continue
+        image=$(docker container inspect --format '{{.Config.Image}}' "$id")
+        say image "$image" "$(docker image inspect --format '{{.Id}}' "$image" 2> /dev/null)"
+        docker diff "$id" | sed -n 's/^A //p' | sort |
+            grep -Ev '^/(dev|etc|run|tmp|root/[.].*|(usr/)?sbin/docker-init|var/(cache|lib/(nginx|php)|lock|log|run|tmp))(/|$)|/(__pycache__|[.]?cache|logs?|tmp)(/|$)|[.](log|pid|sock)$' |
+            head -n 200 | tag layer "$(docker container inspect --format '{{.Name}}' "$id")"
+        for source in $(docker container inspect --format '{{range .Mounts}}{{println .Source}}{{end}}' "$id"); do
+            if is_system "$source"; then say system-path "$source"; continue; fi
+            describe "$source"
+            host_names /dev/null $(find "$source" -maxdepth 2 -type f \( -name '*.conf' -o -name Caddyfile \) 2> /dev/null)
+        done
+        name=$(label "$id" '')
+        case $newline$projects in *"$newline$name$newline"*) continue ;; esac
+        projects=$projects$name$newline
+        directory=$(label "$id" .working_dir)
+        set --
+        for file in $(label "$id" .config_files | tr , '\n'); do [ "$(head -n 1 "$file")" = "$MARK" ] || set -- "$@" --file "$file"; done
+        for file in $(label "$id" .environment_file | tr , '\n' | grep -Fxv -e '<no value>' -e "$directory/.env"); do set -- "$@" --env-file "$file"; done
+        config=$(cd "$directory" 2>&1 && docker --log-level error compose --project-name "$name" --project-directory . "$@" --profile '*' config --format json 2>&1)
+        is_loaded=$(cd "$directory" 2> /dev/null && ! grep -qs '^COMPOSE_FILE' .env &&
+            [ -z "$(find . -maxdepth 1 -name '*compose.override.y*ml' ! -exec grep -qxF "$MARK" {} \; -print)" ] && echo 1)
+        say project "$name" "$directory" "${is_loaded:-0}" "$(printf '%s' "$config" | tr '\n\t' '  ')" "$@"
+    done
+    for volume in $(docker volume ls --quiet --filter dangling=true); do
+        [ -z "$(ls -A "$root/volumes/$volume/_data" 2> /dev/null)" ] || say unused "$root/volumes/$volume/_data"
+    done
+fi
+
+for unit in $(systemctl list-units --plain --no-legend --state active --type service,timer | cut -d ' ' -f 1); do
+    property() { systemctl show --value --property "$1" -- "$unit"; }
+    case $unit in stead.service | stead-*) continue ;; esac
+    file=$(property FragmentPath)
+    case $file in /etc/systemd/system/*) is_own=1 ;; *) is_own=0 ;; esac
+    if [ "$is_own" = 0 ] && [ "$(property SubState)" != running ]; then continue; fi
+    started=$(case $unit in *.timer) property Unit ;; *) echo "$unit" ;; esac)
+    command=$(systemctl show --value --property ExecStart -- "$started" | sed -n 's/.*argv\[\]=\([^;]*\) ;.*/\1/p' | head -n 1)
+    say unit "$unit" "$is_own" "$started" "$command"
+    case $unit in
+    nginx.service | apache2.service | caddy.service)
+        directory=/etc/${unit%.service}
+        files=$(find -L "$directory" -type f ! -path '*-available/*' ! -path '*/snippets/*' ! -path '*/mods-enabled/*')
+        host_names $files
+        uses "$unit" "$directory"
+        for path in $(grep -Ehio '(^|[;{])[[:space:]]*(root( +[*])?|alias( +/[^ ]*)?|DocumentRoot|ssl_certificate(_key)?|SSLCertificate[a-z]*File|tls) +"?/[^ ;"$]*' $files |
+            sed -E 's/.*[ "]//; s,/+$,,; s,^/etc/letsencrypt/.*,/etc/letsencrypt,' | sort -u); do
+            uses "$unit" "$path"
+        done
+        ;;
+    php*-fpm.service) uses "$unit" /etc/php ;;
+    *) [ "$is_own" = 1 ] || continue ;;
+    esac
+    for path in $(systemctl show --property WorkingDirectory,EnvironmentFiles -- "$started" | sed -En 's,^[A-Za-z]*=[-!]?(/[^ ]*).*,\1,p'; echo "$command" | tr ' ' '\n' | grep '^/'); do
+        is_packaged "$path" || uses "$unit" "$path"
+    done
+done
+
+# What packages of applications keep in /etc and /var/lib, and what else looks like a site.
+for package in $(apt-mark showmanual 2> /dev/null); do
+    for path in "/etc/$package" "/etc/$package.conf" "/etc/default/$package"; do [ ! -e "$path" ] || say settings "$package" "$path"; done
+done
+for path in $(find /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty ! -name containerd 2> /dev/null
+    find /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \
+        -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2)[^/]*' -prune \
+        -o -type d ! -uid 0 -print -prune); do
+    describe "$path"
+    say found "$path"
+done
+[ -z "$(ls -A /var/lib/php/sessions 2> /dev/null)" ] || say sessions /var/lib/php/sessions
+
+for file in $(find /var/spool/cron /etc/cron.d /etc/cron.hourly /etc/cron.daily /etc/cron.weekly /etc/cron.monthly -type f ! -name '.*' 2> /dev/null); do
+    is_packaged "$file" || ! grep -Evq '^[[:space:]]*(#|$|[A-Z_]+=)' "$file" ||
+        say cron "$file" "$(grep -Ev '^[[:space:]]*(#|$|[A-Z_]+=)' "$file" | grep -cv 'stead if-holder')"
+done
+
+# The lines that may tell an application where its database is. Their text stays here: it may have a password.
+for path in $described $(apt-mark showmanual 2> /dev/null | grep -Ev '^(mariadb|mysql|postgresql)' | sed 's,.*,/etc/&\n/etc/&.conf,'); do
+    find "$path" -maxdepth 2 -type f -size -200k ! -name '*sample*' ! -name '*example' ! -name '*example.php' \
+        \( -name '*config*.php' -o -name '*[sS]ettings*' -o -name '*.env' -o -name 'database.yml' -o -name '*.conf' -o -name '*.toml' \) 2> /dev/null
+done | sort -u | while read -r file; do
+    grep -EinH '^[^#;/*]*((db_?(host|server)).*(localhost|127[.]0[.]0[.]1)|(postgres(ql)?|mysql)://|(port|127[.]0[.]0[.]1|localhost).{1,5}(5432|3306|643[2-5]))' "$file" |
+        awk -F : '{ print "setting\t" $1 "\t" $2 "\t" ($0 ~ /[^0-9]643[2-5]([^0-9]|$)/) }'
+done
+say end
