@@ -20,14 +20,27 @@ pub(crate) enum Debian {
 pub(crate) struct Image {
     pub(crate) name: &'static str,
     /// What it has beyond [`SERVER`].
-    pub(crate) packages: &'static str,
+    packages: &'static str,
+    /// Whether apt can install them. Otherwise they are installed.
+    are_offered: bool,
+}
+
+impl Image {
+    pub(crate) const fn with(name: &'static str, packages: &'static str) -> Self {
+        Self { name, packages, are_offered: false }
+    }
+
+    pub(crate) const fn offering(name: &'static str, packages: &'static str) -> Self {
+        Self { name, packages, are_offered: true }
+    }
 }
 
 /// A server as a provider hands it over. Its apt can install nftables and restic, which it does not have yet.
-pub(crate) const SERVER: Image = Image { name: "server", packages: "" };
+pub(crate) const SERVER: Image = Image::with("server", "");
 
 const MAKE_SERVER: &str = include_str!("image_server.sh");
 const ADD_PACKAGES: &str = include_str!("image_packages.sh");
+const OFFER_PACKAGES: &str = include_str!("image_offers.sh");
 
 /// The images of one release of Debian.
 #[derive(Debug)]
@@ -66,7 +79,8 @@ impl Images {
         if *image != SERVER {
             self.make(&SERVER)?;
         }
-        let (root, recipe) = (self.root(image), [MAKE_SERVER, ADD_PACKAGES, image.packages].concat());
+        let addition = if image.are_offered { OFFER_PACKAGES } else { ADD_PACKAGES };
+        let (root, recipe) = (self.root(image), [MAKE_SERVER, addition, image.packages].concat());
         // Written last, so an interrupted image is made again.
         let made_from = root.with_extension("recipe");
         if fs::read_to_string(&made_from).is_ok_and(|old| old == recipe) {
@@ -78,7 +92,7 @@ impl Images {
         fs::create_dir_all(&self.directory)?;
         fs::write(&made_from, "")?;
         output_of(bash(r#"rm -rf --one-file-system "$ROOT""#).env("ROOT", &root))?;
-        let mut script = bash(if *image == SERVER { MAKE_SERVER } else { ADD_PACKAGES });
+        let mut script = bash(if *image == SERVER { MAKE_SERVER } else { addition });
         script.env("SUITE", self.debian.suite()).env("PACKAGES", image.packages);
         script.env("ROOT", &root).env("SERVER", self.root(&SERVER));
         output_of(&mut script).with_context(|| format!("cannot make {title}"))?;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::process::Command;
 
-pub(crate) const IMAGE: Image = Image { name: "laptop", packages: "bind9 bind9-dnsutils pebble openssl" };
+pub(crate) const IMAGE: Image = Image::with("laptop", "bind9 bind9-dnsutils pebble openssl");
 /// The site's name. Its address is that of the first server.
 pub(crate) const HOST: &str = "www.example.org";
 /// How long the mesh may take for anything that it does by itself, in seconds.

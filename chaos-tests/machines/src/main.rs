@@ -40,6 +40,8 @@ use std::time::Instant;
 use std::{iter, panic, thread};
 use world::World;
 
+const PROTECT: &str = "protect";
+
 /// Run the shipped program on whole Debian machines. Needs root.
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo lab machines")]
@@ -89,7 +91,11 @@ fn run(options: &Options) -> anyhow::Result<()> {
         .map_or_else(|| stead_run::repository().join("target"), PathBuf::from);
     let directory = std::path::absolute(target.join("machines"))?;
     let is_chosen = |scenario: &&Scenario| {
-        options.names.is_empty() || options.names.iter().any(|name| name == scenario.name)
+        options.names.is_empty()
+            || options
+                .names
+                .iter()
+                .any(|name| name == scenario.name || (name == PROTECT && scenario.name.starts_with(PROTECT)))
     };
     let mut runs: Vec<(&Scenario, Debian)> = Vec::new();
     for scenario in SCENARIOS.iter().filter(is_chosen) {
@@ -111,6 +117,7 @@ fn scenario_names() -> PossibleValuesParser {
     SCENARIOS
         .iter()
         .map(|scenario| PossibleValue::new(scenario.name).help(scenario.about))
+        .chain([PossibleValue::new(PROTECT).help("All whose names begin so")])
         .collect::<Vec<_>>()
         .into()
 }

@@ -91,6 +91,11 @@ impl Visitor {
         pauses(&self.visits).filter(|pause| *pause > SLOW_PAGE).map(|pause| pause - PAUSE).sum()
     }
 
+    /// The times between two answers that were longer than a slow page.
+    pub(crate) fn waits(&self) -> Vec<Duration> {
+        pauses(&self.visits).filter(|pause| *pause > SLOW_PAGE).collect()
+    }
+
     /// Fails if a request has failed since the last report, or if another server answers now.
     pub(crate) fn check_undisturbed(&mut self, during: &str, server: &str) -> anyhow::Result<()> {
         let answering = self.wait_until_served()?;

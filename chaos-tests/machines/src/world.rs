@@ -41,7 +41,7 @@ const INSTALL: &str = r#"
 #[derive(Debug)]
 pub(crate) struct World {
     enclosure: Enclosure,
-    images: Images,
+    pub(crate) images: Images,
     pub(crate) program: Program,
     machines: Vec<Machine>,
 }

@@ -10,10 +10,10 @@ use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
 use std::fs;
 
-pub(super) const SITE: Site = SHOP.on(Image {
-    name: "shop-with-docker",
-    packages: "nginx postgresql python3-django python3-psycopg2 gunicorn docker.io docker-cli busybox-static",
-});
+pub(super) const SITE: Site = SHOP.on(Image::with(
+    "shop-with-docker",
+    "nginx postgresql python3-django python3-psycopg2 gunicorn docker.io docker-cli busybox-static",
+));
 const SERVERS: [&str; 2] = ["web1", "web2"];
 const JOBS: [&str; 4] = ["worker", "timer", "container", "command"];
 const SERVICES: &str = "[service.worker]\nrun = 'holder'\nunit = 'worker'\n\n[service.mail]\nrun = 'holder'\nunit = 'mail.timer'\n\n\

@@ -1,6 +1,7 @@
 //! What an operator gets wrong on his first day must not harm the running site.
 
 use super::{DEPLOY, HEALTH, SERVERS};
+use crate::laptop::Laptop;
 use crate::sites::SHOP;
 use crate::world::World;
 use anyhow::ensure;
@@ -70,4 +71,26 @@ pub(super) fn wrong_check(world: &mut World) -> anyhow::Result<()> {
     }
     ensure!(nginx()? == nginx_before, "nginx was restarted");
     laptop.enter("stead status").map(drop)
+}
+
+/// `apply --check --live` with the real name server and CA: first with the right token, then with one that they do not know.
+pub(super) fn live_check(world: &mut World) -> anyhow::Result<()> {
+    const CHECK: &str = "stead apply site.toml --check --live";
+    let laptop = Laptop::boot(world)?;
+    laptop.write_site()?;
+    laptop.extend_site("[certificate.www]\nnames = ['www.example.org']\nca = 'https://ca.example.org:14000/dir'\nca_root_file = '/etc/ssl/root.pem'\n")?;
+    laptop.shell.run("cp ca/root.pem .")?;
+    let said = laptop.enter(CHECK)?;
+    ensure!(said.contains("DNS for www.example.org: passed") && said.contains("certificate www: passed"));
+    let left = laptop
+        .shell
+        .run("dig +short @10.90.1.2 _stead-test.www.example.org TXT _acme-challenge.www.example.org TXT")?;
+    ensure!(left.is_empty(), "these records are left: {left}");
+    laptop.shell.run("tsig-keygen stead > dns.token")?;
+    let screen = laptop.try_to_enter(CHECK)?;
+    ensure!(
+        screen.exit_code == Some(3) && screen.text.matches("FAILED").count() == 2,
+        "a wrong token has passed"
+    );
+    Ok(())
 }

@@ -7,6 +7,7 @@ mod hostile;
 mod jobs;
 mod mistakes;
 mod outages;
+mod protect;
 mod readme;
 mod recovery;
 mod release;
@@ -180,6 +181,42 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "A quarantine takes the rights of MariaDB's copy, and gives them back",
         WITH_WORDPRESS,
         hostile::play_with_mariadb,
+    ),
+    on_trixie(
+        "protect-compose-shop",
+        "`stead protect` for Django, PostgreSQL and SQLite in Compose",
+        protect::COMPOSE_SHOP_IMAGES,
+        |world| protect::play(world, &protect::COMPOSE_SHOP_CASE),
+    ),
+    on_trixie(
+        "protect-compose-blog",
+        "The same for WordPress and MariaDB in Compose",
+        protect::COMPOSE_BLOG_IMAGES,
+        |world| protect::play(world, &protect::COMPOSE_BLOG_CASE),
+    ),
+    on_trixie("protect-blog", "The same for Debian's WordPress", protect::BLOG_IMAGES, |world| {
+        protect::play(world, &protect::BLOG_CASE)
+    }),
+    on_trixie(
+        "protect-shop",
+        "The same for Django and PostgreSQL under systemd",
+        protect::SHOP_IMAGES,
+        |world| protect::play(world, &protect::SHOP_CASE),
+    ),
+    on_trixie("protect-notes", "The same for four SQLite databases", protect::SHOP_IMAGES, |world| {
+        protect::play(world, &protect::NOTES_CASE)
+    }),
+    on_trixie(
+        "protect-interrupted",
+        "Ctrl-C in each step of `stead protect`",
+        protect::COMPOSE_BLOG_IMAGES,
+        |world| protect::interrupt(world, &protect::COMPOSE_BLOG_CASE),
+    ),
+    on_trixie(
+        "live-check",
+        "The operator tries his DNS token and his CA before he deploys",
+        &[laptop::IMAGE],
+        mistakes::live_check,
     ),
     on_trixie("tunnel", "Only the holder runs the connector of a tunnel", WITH_SHOP, tunnel::play),
     on_trixie("domains", "Two sites in two zones move together", WITH_SHOP, domains::play),

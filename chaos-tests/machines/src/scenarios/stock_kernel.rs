@@ -7,7 +7,7 @@ use crate::virtual_machine;
 use crate::world::World;
 use anyhow::ensure;
 
-pub(super) const IMAGE: Image = Image { name: "kernel", packages: "nginx linux-image-cloud-amd64 ifupdown" };
+pub(super) const IMAGE: Image = Image::with("kernel", "nginx linux-image-cloud-amd64 ifupdown");
 
 /// An emulated processor is too slow for the default lease.
 const SLOW_LEASE: (&str, &str) = ("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n");

@@ -29,10 +29,10 @@ pub(crate) struct Site {
 
 /// Debian's WordPress, on MariaDB.
 pub(crate) const WORDPRESS: Site = Site {
-    image: Image {
-        name: "wordpress",
-        packages: "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree",
-    },
+    image: Image::with(
+        "wordpress",
+        "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree",
+    ),
     install: include_str!("wordpress.sh"),
     title: "Hello world!",
     form_path: "/wp-comments-post.php",
@@ -45,10 +45,7 @@ pub(crate) const WORDPRESS: Site = Site {
 
 /// The same, with Debian's MediaWiki and DokuWiki beside it.
 pub(crate) const THREE_APPLICATIONS: Site = Site {
-    image: Image {
-        name: "three-applications",
-        packages: "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree mediawiki dokuwiki",
-    },
+    image: Image::with("three-applications", "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree mediawiki dokuwiki"),
     install: concat!(include_str!("wordpress.sh"), include_str!("wikis.sh")),
     use_relay: "sed -i \"s/'localhost'/'127.0.0.1:6432'/\" /etc/wordpress/config-www.example.org.php
         echo '$wgDBserver = \"127.0.0.1:6432\";' >> /etc/mediawiki/LocalSettings.php; systemctl reload 'php*-fpm.service'",
@@ -57,10 +54,7 @@ pub(crate) const THREE_APPLICATIONS: Site = Site {
 
 /// A Django application, on PostgreSQL.
 pub(crate) const SHOP: Site = Site {
-    image: Image {
-        name: "shop",
-        packages: "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3",
-    },
+    image: Image::with("shop", "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3"),
     install: include_str!("shop.sh"),
     title: "orders so far",
     form_path: "/order",
@@ -80,6 +74,28 @@ pub(crate) const NOTES: Site = Site {
         intersect select text from b.notes intersect select text from c.notes\"",
     uploads: "/srv/notes/uploads",
     ..SHOP
+};
+
+const DOCKER: Image = Image::with("compose", "docker.io docker-cli docker-compose sqlite3");
+
+/// The shop in Compose.
+pub(crate) const COMPOSE_SHOP: Site = Site {
+    image: DOCKER,
+    install: concat!(include_str!("compose.sh"), include_str!("compose_shop.sh")),
+    list_writes: "docker exec shop-db-1 psql --username shop --tuples-only --no-align postgres --command 'select text from orders'",
+    use_relay: "",
+    uploads: "/var/lib/docker/volumes/shop_uploads/_data",
+    ..SHOP
+};
+
+/// The blog in Compose.
+pub(crate) const COMPOSE_BLOG: Site = Site {
+    image: DOCKER,
+    install: concat!(include_str!("compose.sh"), include_str!("compose_blog.sh")),
+    list_writes: "docker exec blog-db-1 mariadb -uwordpress -pblog -N wordpress --execute 'select comment_content from wp_comments'",
+    use_relay: "",
+    uploads: "/var/lib/docker/volumes/blog_html/_data/wp-content/uploads",
+    ..WORDPRESS
 };
 
 impl Site {
@@ -109,8 +125,11 @@ impl Site {
         name: &'static str,
     ) -> anyhow::Result<Shell> {
         let server = world.add(name, &self.image)?;
+        self.install_on(laptop, &server, name).map(|()| server)
+    }
+
+    pub(crate) fn install_on(&self, laptop: &Laptop, server: &Shell, name: &str) -> anyhow::Result<()> {
         laptop.shell.run(&format!("scp ca/www.pem ca/www.key {name}:/etc/ssl/"))?;
-        server.run(&[include_str!("nginx.sh"), self.install].concat())?;
-        Ok(server)
+        server.run(&[include_str!("nginx.sh"), self.install].concat()).map(drop)
     }
 }
