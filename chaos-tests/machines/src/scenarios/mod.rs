@@ -199,11 +199,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     }),
     on_trixie(
         "protect-shop",
-        "The same for Django and PostgreSQL under systemd",
+        "The same for Django and PostgreSQL behind Caddy",
         protect::SHOP_IMAGES,
         |world| protect::play(world, &protect::SHOP_CASE),
     ),
-    on_trixie("protect-notes", "The same for four SQLite databases", protect::SHOP_IMAGES, |world| {
+    on_trixie("protect-wiki", "The same for MediaWiki on Apache", protect::WIKI_IMAGES, |world| {
+        protect::play(world, &protect::WIKI_CASE)
+    }),
+    on_trixie("protect-notes", "The same for four SQLite databases", protect::NOTES_IMAGES, |world| {
         protect::play(world, &protect::NOTES_CASE)
     }),
     on_trixie(

@@ -5,7 +5,7 @@ use crate::host::{bash, output_of, until};
 use crate::image::{Image, SERVER};
 use crate::laptop::{self, Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
-use crate::sites::{COMPOSE_BLOG, COMPOSE_SHOP, NOTES, SHOP, Site, WORDPRESS};
+use crate::sites::{COMPOSE_BLOG, COMPOSE_SHOP, MEDIAWIKI, NOTES, SHOP_BEHIND_CADDY, Site, WORDPRESS};
 use crate::visitor::Visitor;
 use crate::world::World;
 use anyhow::ensure;
@@ -24,6 +24,11 @@ const EMPTY: Image = Image::offering(
     "empty",
     "docker.io docker-cli docker-compose nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree \
      postgresql python3-django python3-psycopg2 gunicorn sqlite3",
+);
+
+const EMPTY_WITHOUT_NGINX: Image = Image::offering(
+    "empty-without-nginx",
+    "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki caddy postgresql python3-django python3-psycopg2 gunicorn",
 );
 
 /// Each container image has a name, packages and further paths.
@@ -89,14 +94,19 @@ pub(super) const COMPOSE_BLOG_CASE: Case = Case {
 };
 
 pub(super) const BLOG_IMAGES: &[Image] = &[laptop::IMAGE, WORDPRESS.image, EMPTY, SERVER];
-pub(super) const BLOG_CASE: Case = native(&WORDPRESS, "/etc/nginx/sites-enabled/site");
-pub(super) const SHOP_IMAGES: &[Image] = &[laptop::IMAGE, SHOP.image, EMPTY, SERVER];
+pub(super) const BLOG_CASE: Case = native(&WORDPRESS, &EMPTY, "/etc/nginx/sites-enabled/site");
+pub(super) const NOTES_IMAGES: &[Image] = &[laptop::IMAGE, NOTES.image, EMPTY, SERVER];
+pub(super) const NOTES_CASE: Case = native(&NOTES, &EMPTY, "/etc/nginx/sites-enabled/site");
+pub(super) const SHOP_IMAGES: &[Image] =
+    &[laptop::IMAGE, SHOP_BEHIND_CADDY.image, EMPTY_WITHOUT_NGINX, SERVER];
 pub(super) const SHOP_CASE: Case =
-    native(&SHOP, "/etc/nginx/sites-enabled/site /etc/systemd/system/shop.service");
-pub(super) const NOTES_CASE: Case = native(&NOTES, "/etc/nginx/sites-enabled/site");
+    native(&SHOP_BEHIND_CADDY, &EMPTY_WITHOUT_NGINX, "/etc/caddy/Caddyfile /etc/systemd/system/shop.service");
+pub(super) const WIKI_IMAGES: &[Image] = &[laptop::IMAGE, MEDIAWIKI.image, EMPTY_WITHOUT_NGINX, SERVER];
+pub(super) const WIKI_CASE: Case =
+    native(&MEDIAWIKI, &EMPTY_WITHOUT_NGINX, "/etc/apache2/sites-enabled/site.conf");
 
-const fn native(site: &'static Site, own_files: &'static str) -> Case {
-    Case { site, standby: &EMPTY, packed: (&SERVER, &[]), own_files }
+const fn native(site: &'static Site, standby: &'static Image, own_files: &'static str) -> Case {
+    Case { site, standby, packed: (&SERVER, &[]), own_files }
 }
 
 struct Scene {

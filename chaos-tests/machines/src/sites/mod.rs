@@ -1,4 +1,4 @@
-//! Real sites behind nginx, with HTTPS. Each answer names its server in the header `X-Server`.
+//! Real sites with HTTPS, most of them behind nginx. Each answer names its server in the header `X-Server`.
 
 use crate::image::{Image, SERVER};
 use crate::laptop::Laptop;
@@ -63,6 +63,26 @@ pub(crate) const SHOP: Site = Site {
     database_unit: "echo postgresql@$(ls /etc/postgresql)-main.service",
     use_relay: "sed -i s/5432/6432/ /srv/shop/settings.py; systemctl reload shop",
     uploads: "/srv/shop/uploads",
+};
+
+pub(crate) const SHOP_BEHIND_CADDY: Site = Site {
+    image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn"),
+    install: concat!(include_str!("caddy.sh"), include_str!("shop.sh")),
+    ..SHOP
+};
+
+/// Debian's MediaWiki, on Apache and MariaDB. Each text is the title of a new page.
+pub(crate) const MEDIAWIKI: Site = Site {
+    image: Image::with("mediawiki", "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki"),
+    install: include_str!("mediawiki.sh"),
+    title: "MediaWiki has been installed",
+    form_path: "/index.php",
+    form: "action=submit&wpSave=1&wpEditToken=%2B%5C&wpUnicodeCheck=ℳ𝒲♥𝓊𝓃𝒾𝒸ℴ𝒹ℯ&wpEdittime=20260101000000&wpUltimateParam=1\
+           &wpTextbox1=Hello&title=",
+    list_writes: "mariadb --skip-column-names wiki --execute 'select page_title from page'",
+    use_relay: "sed -i 's/\"localhost\"/\"127.0.0.1:6432\"/' /etc/mediawiki/LocalSettings.php; systemctl reload apache2",
+    uploads: "/var/lib/mediawiki/images",
+    ..WORDPRESS
 };
 
 /// An application on four SQLite databases. It needs no relay.
