@@ -127,8 +127,8 @@ for unit in $(systemctl list-units --plain --no-legend --state active --type ser
         files=$(find -L "$directory" -type f ! -path '*-available/*' ! -path '*/snippets/*' ! -path '*/mods-enabled/*')
         host_names $files
         uses "$unit" "$directory"
-        for path in $(grep -Ehio '(^|[;{])[[:space:]]*(root( +[*])?|alias( +/[^ ]*)?|DocumentRoot|ssl_certificate(_key)?|SSLCertificate[a-z]*File|tls) +"?/[^ ;"$]*' $files |
-            sed -E 's/.*[ "]//; s,/+$,,; s,^/etc/letsencrypt/.*,/etc/letsencrypt,' | sort -u); do
+        for path in $(grep -Ehio '(^|[;{])[[:space:]]*(root( +[*])?|alias( +/[^ ]*)?|DocumentRoot|ssl_certificate(_key)?|SSLCertificate[a-z]*File|tls( +/[^ ]*)?) +"?/[^ ;"$]*' $files |
+            sed -E '/^[[:space:]]*tls /s, /,\n/,g' | sed -E '/\//!d; s/.*[ "]//; s,/+$,,; s,^/etc/letsencrypt/.*,/etc/letsencrypt,' | sort -u); do
             uses "$unit" "$path"
         done
         ;;
@@ -145,8 +145,10 @@ for package in $(apt-mark showmanual 2> /dev/null); do
     for path in "/etc/$package" "/etc/$package.conf" "/etc/default/$package"; do [ ! -e "$path" ] || say settings "$package" "$path"; done
 done
 for path in $(find /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty ! -name containerd 2> /dev/null
+    # Each Caddy writes its other files by itself.
+    find /var/lib/caddy/.local/share/caddy/certificates -maxdepth 0 2> /dev/null
     find /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \
-        -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2)[^/]*' -prune \
+        -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2|caddy)[^/]*' -prune \
         -o -type d ! -uid 0 -print -prune); do
     describe "$path"
     say found "$path"
@@ -163,7 +165,7 @@ for path in $described $(apt-mark showmanual 2> /dev/null | grep -Ev '^(mariadb|
     find "$path" -maxdepth 2 -type f -size -200k ! -name '*sample*' ! -name '*example' ! -name '*example.php' \
         \( -name '*config*.php' -o -name '*[sS]ettings*' -o -name '*.env' -o -name 'database.yml' -o -name '*.conf' -o -name '*.toml' \) 2> /dev/null
 done | sort -u | while read -r file; do
-    grep -EinH '^[^#;/*]*((db_?(host|server)).*(localhost|127[.]0[.]0[.]1)|(postgres(ql)?|mysql)://|(port|127[.]0[.]0[.]1|localhost).{1,5}(5432|3306|643[2-5]))' "$file" |
+    grep -EinH '^[^#;/*]*((db_?(host|server)).*(localhost|127[.]0[.]0[.]1|"")|(postgres(ql)?|mysql)://|(port|127[.]0[.]0[.]1|localhost).{1,5}(5432|3306|643[2-5]))' "$file" |
         awk -F : '{ print "setting\t" $1 "\t" $2 "\t" ($0 ~ /[^0-9]643[2-5]([^0-9]|$)/) }'
 done
 say end

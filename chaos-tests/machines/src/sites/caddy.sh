@@ -9,5 +9,7 @@ www.example.org {
 }
 END
     systemctl restart caddy
+    # As if it had ordered a certificate for another name.
+    runuser -u caddy -- install -D -m 600 /etc/ssl/www.key /var/lib/caddy/.local/share/caddy/certificates/ca/old.example.org.key
 }
 

@@ -1,5 +1,5 @@
 mariadb --execute "create database wiki; create user wiki@localhost identified by 'wiki'; grant all on wiki.* to wiki@localhost"
-runuser -u www-data -- php /usr/share/mediawiki/maintenance/run.php install --confpath /tmp --dbname wiki --dbuser wiki --dbpass wiki \
+runuser -u www-data -- php /usr/share/mediawiki/maintenance/run.php install --confpath /tmp --dbserver localhost --dbname wiki --dbuser wiki --dbpass wiki \
     --server https://www.example.org --scriptpath '' --pass a-long-password Wiki Owner
 install -m 644 /tmp/LocalSettings.php /etc/mediawiki/
 # The visitor makes two pages a second, and reads the front page at `/`.

@@ -59,7 +59,7 @@ pub(super) fn kind_of(service: &Service, container: Option<&Container>) -> Kind 
     }
     // Such as `redis-commander` or `mongo-express`: a tool for a store has none itself.
     let is_named = |list| {
-        let stem = ["-server", "-alpine", "-community", "-oss", "-ha", "-metrics"]
+        let stem = ["-server", "-alpine", "-community", "-oss", "-ha", "-metrics", "-wolfi"]
             .iter()
             .find_map(|end| last.strip_suffix(end));
         is_in(list, stem.unwrap_or(last))

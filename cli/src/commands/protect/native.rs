@@ -142,6 +142,8 @@ fn add_found(plan: &mut Plan, survey: &Survey) {
                 "",
                 "nothing that runs names it. If the site needs it, add it to [release] or [files]",
             );
+        } else if real.starts_with("/var/lib/") && real.ends_with("/cache") {
+            plan.add(real, user, Fate::Cache);
         } else {
             plan.add_path(survey, path, user, Purpose::Data);
         }

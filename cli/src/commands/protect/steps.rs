@@ -88,7 +88,7 @@ impl Steps<'_> {
         }
         if reached <= Stage::Standby {
             self.copy_databases(session, reached).await?;
-            if let Some(lines) = self.settings_to_change() {
+            if let Some(lines) = self.settings_to_change(reached) {
                 note(&lines);
                 return Ok(None);
             }
@@ -250,20 +250,19 @@ impl Steps<'_> {
     }
 
     /// What the operator must do for an application outside containers, unless he has done it.
-    fn settings_to_change(&self) -> Option<String> {
+    fn settings_to_change(&self, reached: Stage) -> Option<String> {
         let spec = self.site().databases.values().find(|spec| spec.installation.bridged().is_none())?;
         let settings = &self.first.survey.database_settings;
-        if settings.iter().any(|setting| setting.names_relay) {
+        // A setting that cannot be found is asked for once. The agent reports each session that bypasses the relay.
+        if settings.iter().any(|setting| setting.names_relay)
+            || (settings.is_empty() && reached == Stage::Standby)
+        {
             return None;
         }
         let lines = String::from_iter(
             settings.iter().map(|setting| format!("\n  {}, line {}", setting.file, setting.line)),
         );
-        let place = if lines.is_empty() {
-            " stead has not found that setting; keep it in a file such as .env."
-        } else {
-            &lines
-        };
+        let place = if lines.is_empty() { " stead has not found that setting." } else { &lines };
         let socket = if spec.engine() == Engine::MariaDb {
             " Do not write `localhost`, which means the socket."
         } else {
