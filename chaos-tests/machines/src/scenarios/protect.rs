@@ -154,10 +154,9 @@ pub(super) fn interrupt(world: &mut World, case: &'static Case) -> anyhow::Resul
         scene.visitor.wait_until_served()?;
         scene.visitor.report(&format!("until Ctrl-C in step {step}"));
     }
-    ensure!(
-        scene.laptop.try_to_enter(PROTECT)?.text.contains("a drill has passed"),
-        "`protect` has not finished"
-    );
+    let said = scene.laptop.try_to_enter(PROTECT)?.text;
+    ensure!(said.contains("a drill has passed"), "`protect` has not finished");
+    ensure!(said.contains("followed both times"), "the drill has left the database out");
     scene.lose_first_server(world)
 }
 

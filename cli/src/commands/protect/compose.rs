@@ -178,16 +178,16 @@ impl Container {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.state["Running"] == true
+        self.state.get("Running") == Some(&Value::Bool(true))
     }
 
     /// As it was named when the container was made.
     pub(super) fn image_name(&self) -> &str {
-        self.config["Image"].as_str().unwrap_or_default()
+        self.config.get("Image").and_then(Value::as_str).unwrap_or_default()
     }
 
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
-        let mut lines = self.config["Env"].as_array()?.iter().rev().filter_map(Value::as_str);
+        let mut lines = self.config.get("Env")?.as_array()?.iter().rev().filter_map(Value::as_str);
         lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
     }
 
@@ -201,6 +201,6 @@ impl Container {
     }
 
     fn label(&self, name: &str) -> Option<&str> {
-        self.config["Labels"][format!("com.docker.compose.{name}")].as_str()
+        self.config.get("Labels")?.get(format!("com.docker.compose.{name}"))?.as_str()
     }
 }

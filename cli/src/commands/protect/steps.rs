@@ -104,6 +104,14 @@ impl Steps<'_> {
                 && view::mesh(mesh).health == crate::json::Health::Ok
         })
         .await?;
+        // The drill leaves out a database that is still on its way, as after an interrupted drill.
+        self.wait(session, SOON, "the databases are on the server that serves the site", |mesh| {
+            let is_holder =
+                |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
+            let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
+            records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
+        })
+        .await?;
         heading(7, "Move the site to the standby and back");
         self.stead(&["drill", ENDPOINT], &[]).await?;
         heading(8, "Check whether the site can run without you");

@@ -181,7 +181,9 @@ impl Inspected {
         };
         let (address, is_postgres) =
             (bridged.network.database().to_string(), bridged.product == Product::Postgres);
-        let has_address = |network: &serde_json::Value| network["IPAMConfig"]["IPv4Address"] == *address;
+        let has_address = |network: &serde_json::Value| {
+            network.pointer("/IPAMConfig/IPv4Address").is_some_and(|found| *found == address)
+        };
         // Root writes MariaDB's settings there, so the container must not be able to put a link in their place.
         let is_ours = |mount: &Mount| {
             (&*mount.source, &*mount.destination, mount.is_writable)
