@@ -59,7 +59,8 @@ fn only_the_rollback_check_keeps_a_restored_server_from_losing_acknowledged_comm
     assert!(without.starts_with("no_rollback") && without.contains("acked_never_lost"), "{without}");
 }
 
-/// The lease rules and the isolation rules have their own tests.
+/// The lease rules and the isolation rules have their own tests. This one takes a minute, and many more if a kept seed misses.
+#[needs(release_tier)]
 #[test]
 fn known_bugs_are_found() {
     for (bug, kept) in all().filter(|(bug, _)| !matches!(bug, Bug::Lease(_) | Bug::Isolation(_))) {
