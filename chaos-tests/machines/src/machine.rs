@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 /// The longest time for one script on a machine, in seconds.
-const SCRIPT_SECONDS_MAX: &str = "600";
+const SCRIPT_SECONDS_MAX: &str = "900";
 const BOOT_SECONDS_MAX: u64 = 120;
 
 /// A boot has a new network namespace, so the kernel forgets rules and BPF programs, as a real one does.

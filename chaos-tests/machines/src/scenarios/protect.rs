@@ -128,6 +128,7 @@ pub(super) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
         screen = scene.laptop.try_to_enter(PROTECT)?;
     }
     ensure!(screen.text.contains("a drill has passed"), "`protect` has not finished");
+    ensure!(screen.exit_code == Some(0), "`stead away` does not say yes");
     let (took, server) = (begun.elapsed(), scene.visitor.wait_until_served()?);
     scene.visitor.report("during `stead protect`");
     let waits = scene.visitor.waits();

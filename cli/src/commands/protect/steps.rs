@@ -29,6 +29,8 @@ use tokio::process::Command;
 
 /// For a restart of a database, or of a service.
 const SOON: Duration = Duration::from_secs(120);
+/// A primary that is not on the holder goes there after ten minutes.
+const RETURNED_WITHIN: Duration = Duration::from_secs(720);
 /// For the first copy of all data. The same command waits again.
 const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
 /// The agent's sandbox makes these read-only.
@@ -99,21 +101,24 @@ impl Steps<'_> {
             self.stead(&["sync", "--yes"], &[]).await?;
             self.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
         }
-        self.wait(session, SOON, "the mesh is healthy", |mesh| {
-            view::advice::problems(&view::mesh(mesh), mesh).1.is_empty()
-                && view::mesh(mesh).health == crate::json::Health::Ok
-        })
-        .await?;
+        self.wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         // The drill leaves out a database that is still on its way, as after an interrupted drill.
-        self.wait(session, SOON, "the databases are on the server that serves the site", |mesh| {
-            let is_holder =
-                |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
-            let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
-            records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
-        })
+        self.wait(
+            session,
+            RETURNED_WITHIN,
+            "the databases are back on the holder (up to 10 minutes)",
+            |mesh| {
+                let is_holder =
+                    |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
+                let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
+                records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
+            },
+        )
         .await?;
         heading(7, "Move the site to the standby and back");
         self.stead(&["drill", ENDPOINT], &[]).await?;
+        // The application may still be starting on the first server.
+        self.wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         heading(8, "Check whether the site can run without you");
         Ok(Some(self.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok))
     }
@@ -411,6 +416,11 @@ impl Drop for InterimFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.0);
     }
+}
+
+fn is_healthy(mesh: &Agreement<'_>) -> bool {
+    let shown = view::mesh(mesh);
+    shown.health == crate::json::Health::Ok && view::advice::problems(&shown, mesh).1.is_empty()
 }
 
 fn heading(number: u8, text: &str) {
