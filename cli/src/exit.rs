@@ -5,7 +5,6 @@
 
 use crate::document::Problem;
 use std::process::ExitCode;
-use stead_node::agent::AgentError;
 
 pub const CODES: &str = "\
 Exit codes:
@@ -103,17 +102,6 @@ impl Failure {
             | Self::Unknown(_)
             | Self::Again(_)
             | Self::Closed => &[],
-        }
-    }
-}
-
-impl From<AgentError> for Failure {
-    fn from(error: AgentError) -> Self {
-        let text = error.to_string();
-        if matches!(error, AgentError::UplinkAppeared { .. } | AgentError::Recovers | AgentError::Rejoins) {
-            Self::Again(text)
-        } else {
-            Self::Failed(text)
         }
     }
 }

@@ -5,10 +5,16 @@
 //!
 //! **Invariant.** The text and the `--json` output of a command come from the same [`json::Document`];
 //! nothing is computed while printing.
+//!
+//! On other systems than Linux, the commands that run on a server are left out.
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "those commands use more of the shared modules")
+)]
 
 pub mod bundle;
 mod client;
-#[cfg(feature = "demo")]
+#[cfg(all(feature = "demo", target_os = "linux"))]
 pub mod demo;
 pub mod exit;
 mod features;

@@ -20,7 +20,7 @@ use std::{
     process::{Child, Command, Stdio},
     time::{Duration, Instant as Stopwatch},
 };
-use stead_node::base::sys::now;
+use stead_node::base::clock::now;
 use stead_node::kernel::gate::{FallbackLevel, FallbackReason, Gate, GateConfig, GateError, PacketGate};
 use stead_node::vip::Vip;
 use stead_proto::time::{Instant, Span};

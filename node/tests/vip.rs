@@ -11,7 +11,7 @@ use std::{
     net::IpAddr,
     time::{Duration, Instant as Stopwatch},
 };
-use stead_node::base::sys::now;
+use stead_node::base::clock::now;
 use stead_node::kernel::gate::{Gate, GateConfig};
 use stead_node::vip::announce::{Announcements, Announcer, Order, due};
 use stead_node::vip::probe::{Probe, probe};

@@ -164,9 +164,7 @@ impl Submitter<'_> {
     /// used long ago, and be revoked before its server has its files. The last three digits are random, so
     /// that two commands in the same millisecond are not mistaken for each other.
     fn serial(&self, answers: &Answers, now_unix_ms: u64) -> u64 {
-        let mut random = [0; 2];
-        let _ = rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty());
-        let microseconds = u64::from(u16::from_le_bytes(random)) % 1_000;
+        let microseconds = stead_node::base::random::number() % 1_000;
         let now = now_unix_ms.max(Agreement::of(answers).unix_ms(now_unix_ms));
         let now = now.saturating_mul(1_000).saturating_add(microseconds);
         now.max(self.serial_seen(answers).saturating_add(1 + microseconds))

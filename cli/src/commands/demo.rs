@@ -3,7 +3,7 @@
 use crate::exit::{Exit, Failure};
 use clap::Args;
 use std::path::PathBuf;
-#[cfg(feature = "demo")]
+#[cfg(all(feature = "demo", target_os = "linux"))]
 use {
     crate::demo::{self, Options},
     std::io::IsTerminal,
@@ -49,7 +49,7 @@ pub(super) struct SampleSiteArgs {
     hang_while: PathBuf,
 }
 
-#[cfg(feature = "demo")]
+#[cfg(all(feature = "demo", target_os = "linux"))]
 pub(super) fn run(args: &DemoArgs, json: bool) -> Result<Exit, Failure> {
     let watched = std::io::stdin().is_terminal() && !args.auto;
     let options =
@@ -61,7 +61,7 @@ pub(super) fn run(args: &DemoArgs, json: bool) -> Result<Exit, Failure> {
     }
 }
 
-#[cfg(feature = "demo")]
+#[cfg(all(feature = "demo", target_os = "linux"))]
 pub(super) fn sample_site(args: &SampleSiteArgs) -> Result<Exit, Failure> {
     let SampleSiteArgs { name, hang_while } = args;
     match demo::sample_site(name, hang_while.into()) {
@@ -69,12 +69,15 @@ pub(super) fn sample_site(args: &SampleSiteArgs) -> Result<Exit, Failure> {
     }
 }
 
-#[cfg(not(feature = "demo"))]
+#[cfg(not(all(feature = "demo", target_os = "linux")))]
 pub(super) fn run<A>(_: &A, _json: bool) -> Result<Exit, Failure> {
-    Err(Failure::Failed("this build is for servers and has no demo. In stead's source directory, run `cargo run --release -- demo`".into()))
+    Err(Failure::Failed(
+        "this build has no demo. On Linux, in stead's source directory, run `cargo run --release -- demo`"
+            .into(),
+    ))
 }
 
-#[cfg(not(feature = "demo"))]
+#[cfg(not(all(feature = "demo", target_os = "linux")))]
 pub(super) fn sample_site(args: &SampleSiteArgs) -> Result<Exit, Failure> {
     run(args, false)
 }

@@ -3,10 +3,12 @@
 //! What several commands need is in [`shared`]; what several commands print is in [`crate::show`].
 
 mod admit;
+#[cfg(target_os = "linux")]
 mod agent;
 mod apply;
 pub(crate) mod away;
 mod cases;
+#[cfg(target_os = "linux")]
 mod companions;
 mod completions;
 mod demo;
@@ -38,6 +40,7 @@ pub(crate) mod shared;
 mod site;
 mod status;
 mod syn;
+#[cfg(target_os = "linux")]
 mod try_checks;
 mod undo;
 mod unprotect;
@@ -46,7 +49,9 @@ mod what_if;
 mod why;
 
 use crate::exit::{CODES, Exit, Failure};
-use crate::features::{abuse, backup, database, files, firewall, integrity, jobs, notify, release};
+#[cfg(target_os = "linux")]
+use crate::features::jobs;
+use crate::features::{abuse, backup, database, files, firewall, integrity, notify, release};
 use crate::output::Output;
 use clap::{Parser, Subcommand};
 use deploy::DeployArgs;
@@ -66,17 +71,24 @@ pub struct Cli {
 // The help of each command is on its argument type.
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[cfg(target_os = "linux")]
     Agent(agent::AgentArgs),
     Demo(demo::DemoArgs),
     SampleSite(demo::SampleSiteArgs),
     Protect(protect::ProtectArgs),
     Deploy(DeployArgs),
+    #[cfg(target_os = "linux")]
     Forwarder(companions::ForwarderArgs),
+    #[cfg(target_os = "linux")]
     Relay(companions::RelayArgs),
+    #[cfg(target_os = "linux")]
     Helper(companions::HelperArgs),
+    #[cfg(target_os = "linux")]
     GuardJobs(jobs::command::GuardJobsArgs),
+    #[cfg(target_os = "linux")]
     IfHolder(jobs::command::IfHolderArgs),
     HostKey(host_key::HostKeyArgs),
+    #[cfg(target_os = "linux")]
     TryChecks(try_checks::TryChecksArgs),
     Init(init::InitArgs),
     Status(status::StatusArgs),
@@ -107,7 +119,8 @@ enum Command {
     Recover(recover::RecoverArgs),
     Apply(apply::ApplyArgs),
     Sync(release::command::SyncArgs),
-    InstallRelease(release::command::InstallReleaseArgs),
+    #[cfg(target_os = "linux")]
+    InstallRelease(release::install::InstallReleaseArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
     #[command(subcommand)]
@@ -134,17 +147,24 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
     let global = &cli.global;
     let session = || Session::open(global, *output);
     match &cli.command {
+        #[cfg(target_os = "linux")]
         Command::Agent(args) => agent::run(args, output),
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
         Command::Protect(args) => protect::run(args, global, output),
         Command::Deploy(args) => deploy::run(args, global, output),
+        #[cfg(target_os = "linux")]
         Command::Forwarder(_) => companions::run("forwarder", stead_node::features::forwarding::run),
+        #[cfg(target_os = "linux")]
         Command::Relay(_) => companions::run("relay", stead_node::features::database::relay::run),
+        #[cfg(target_os = "linux")]
         Command::Helper(args) => companions::run("helper", || stead_node::run_helper(&args.kind)),
+        #[cfg(target_os = "linux")]
         Command::GuardJobs(args) => jobs::command::guard_jobs(args),
+        #[cfg(target_os = "linux")]
         Command::IfHolder(args) => jobs::command::if_holder(args),
         Command::HostKey(args) => host_key::run(args),
+        #[cfg(target_os = "linux")]
         Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),
         Command::Status(_) => on_runtime(session()?, status::run),
@@ -176,7 +196,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
         Command::Sync(args) => on_runtime(session()?, async |s| release::command::run(s, args).await),
-        Command::InstallRelease(args) => release::command::install_release(args),
+        #[cfg(target_os = "linux")]
+        Command::InstallRelease(args) => release::install::run(args),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
         Command::Backup(args) => on_runtime(session()?, async |s| backup::command::run(s, args).await),
         Command::Database(args) => on_runtime(session()?, async |s| database::command::run(s, args).await),

@@ -19,6 +19,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The exit code of ssh when it cannot connect (ssh(1)).
 const NO_CONNECTION: i32 = 255;
+/// A socket's path has at most 103 bytes on macOS, of which stead and ssh need 71. The usual `$TMPDIR` there is too long.
+const TEMP_DIR_BYTES_MAX: usize = 32;
 /// The number of stderr lines shown in an error.
 const STDERR_LINES_MAX: usize = 4;
 
@@ -26,7 +28,7 @@ const STDERR_LINES_MAX: usize = 4;
 #[derive(Debug)]
 pub struct Ssh {
     command: Vec<String>,
-    /// The control sockets. The path is short because socket paths are limited to 108 bytes (unix(7)).
+    /// The control sockets.
     sockets: tempfile::TempDir,
 }
 
@@ -66,7 +68,9 @@ impl Ssh {
     /// The directory for the control sockets cannot be created.
     pub fn new(command: &str) -> std::io::Result<Arc<Self>> {
         let command = command.split_whitespace().map(String::from).collect();
-        let sockets = tempfile::Builder::new().prefix("stead-").tempdir()?;
+        let place = Some(std::env::temp_dir()).filter(|place| place.as_os_str().len() <= TEMP_DIR_BYTES_MAX);
+        let sockets =
+            tempfile::Builder::new().prefix("stead-").tempdir_in(place.unwrap_or_else(|| "/tmp".into()))?;
         Ok(Arc::new(Self { command, sockets }))
     }
 

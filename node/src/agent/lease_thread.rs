@@ -11,7 +11,6 @@ use super::event_loop::run::EventLoop;
 use crate::agent::error::AgentError;
 use crate::agent::own_node::OwnNode;
 use crate::base::config::Config;
-use crate::base::sys;
 use crate::transport::{Datagram, Directory, Inbound, Inboxes, Profile, Transport};
 
 /// Queued lease messages; any more would be stale anyway.
@@ -45,7 +44,7 @@ impl LeaseThread {
         let (transport_sender, transport) = oneshot::channel();
         let (event_loop, assembled) = oneshot::channel::<(EventLoop, EventQueue)>();
         let (identity, cluster, me, bind) = (node.identity.clone(), node.cluster, node.id, config.listen);
-        let profile = Profile { jitter_seed: sys::random(), ..Profile::default() };
+        let profile = Profile { jitter_seed: crate::base::random::number(), ..Profile::default() };
         let thread = realtime::spawn(config.realtime, move || async move {
             let started = Transport::start(&identity, cluster, me, bind, directory, profile, inboxes);
             let transport = started.as_ref().ok().cloned();

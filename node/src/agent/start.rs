@@ -42,7 +42,6 @@ use super::stored::machine::META_DEADLINE;
 use super::{Reload, host_shutdown};
 use crate::base::clock::MachineClock;
 use crate::base::config::Config;
-use crate::base::sys;
 use crate::features::{self, Calls, Context, Links, Reads, Server};
 use crate::service::Services;
 use crate::transport::{Directory, Transport};
@@ -180,7 +179,7 @@ impl Starting<'_> {
             data_dir: config.data_dir.clone(),
             boot: boot_id()?,
             election_timeout: span(config.election_timeout),
-            seed: sys::random(),
+            seed: crate::base::random::number(),
             clock: Arc::new(MachineClock),
             carrier: Arc::new(network.transport),
             directory: self.directory.clone(),

@@ -6,6 +6,8 @@
 
 use rustls::crypto::ring::{self, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
 /// Fastest first: some rustls releases prefer a group that is six times slower.
@@ -16,4 +18,10 @@ const KEY_EXCHANGES: [&dyn SupportedKxGroup; 3] =
 #[allow(deprecated, reason = "newer releases of rustls recommend aws-lc-rs: see above")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { kx_groups: KEY_EXCHANGES.into(), ..ring::default_provider() })
+}
+
+/// `None` unless the key belongs to the chain.
+pub(crate) fn certified_key(chain_pem: &str, key_pem: &str) -> Option<CertifiedKey> {
+    let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<_, _>>().ok()?;
+    CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).ok()?, &provider()).ok()
 }

@@ -9,6 +9,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 use stead_proto::time::Instant;
 
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
+
 /// A node's clocks, real or simulated.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Nanoseconds since boot. All decisions use this time.
@@ -33,7 +38,7 @@ impl Clock for MachineClock {
 /// Nanoseconds since boot.
 #[must_use]
 pub fn now() -> Instant {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(SINCE_BOOT);
     let seconds = u64::try_from(time.tv_sec).expect("the time since boot is not negative");
     let ns = u64::try_from(time.tv_nsec).expect("nanoseconds of a second are not negative");
     Instant::from_ns(seconds.saturating_mul(1_000_000_000).saturating_add(ns))

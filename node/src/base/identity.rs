@@ -17,8 +17,6 @@ use stead_proto::id::PublicKey;
 use stead_proto::sign::SecretKey;
 use zeroize::Zeroizing;
 
-use super::sys;
-
 const PREFIX: &str = "stead-secret-key-v1:";
 const HEX_DIGITS: usize = 64;
 /// A line end is allowed; anything longer is not a key file.
@@ -69,7 +67,7 @@ impl Identity {
     /// [`IdentityError::Random`].
     pub fn generate() -> Result<Self, IdentityError> {
         let mut seed = Zeroizing::new([0; 32]);
-        sys::fill_with_secret(seed.as_mut_slice()).map_err(IdentityError::Random)?;
+        crate::base::random::fill(seed.as_mut_slice()).map_err(IdentityError::Random)?;
         Ok(Self::from_seed(seed))
     }
 

@@ -6,12 +6,17 @@ pub mod config;
 pub(crate) mod disk;
 pub(crate) mod http_request;
 pub mod identity;
+#[cfg(target_os = "linux")]
 pub(crate) mod no_follow;
 pub mod program;
+pub mod random;
 pub mod replace;
+#[cfg(target_os = "linux")]
 pub(crate) mod seccomp;
 pub(crate) mod secret_file;
+#[cfg(target_os = "linux")]
 pub mod sys;
+#[cfg(target_os = "linux")]
 pub(crate) mod systemd;
 pub mod text;
 pub mod web;

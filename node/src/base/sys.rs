@@ -3,14 +3,15 @@
 //! **Invariant.** All of the crate's unsafe code is here, and each block has a safety argument.
 #![allow(unsafe_code)]
 
-use rustix::time::{ClockId, clock_gettime};
 use socket2::SockAddr;
 use std::{
     io,
     os::fd::{AsFd, AsRawFd as _, OwnedFd},
 };
-use stead_proto::time::Instant;
 use tokio::io::{Interest, unix::AsyncFd};
+
+#[doc(hidden)]
+pub use super::{clock::now, random::number as random};
 
 /// The priority of work that visitors do not wait for (nice(2)).
 pub(crate) const BACKGROUND_NICENESS: i32 = 10;
@@ -19,35 +20,10 @@ const AF_PACKET: u16 = 17;
 /// Bytes of `struct sockaddr_ll` (`linux/if_packet.h`).
 const SOCKADDR_LL_BYTES: usize = 20;
 
-/// This node's clock: `CLOCK_BOOTTIME`, which the lease gate in the kernel compares with.
-#[must_use]
-pub fn now() -> Instant {
-    let time = clock_gettime(ClockId::Boottime);
-    let (s, ns) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
-    Instant::from_ns(s.saturating_mul(1_000_000_000).saturating_add(ns))
-}
-
-/// A number that differs from node to node and from start to start.
-#[must_use]
-pub fn random() -> u64 {
-    let mut bytes = [0; 8];
-    match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
-        Ok(_) => u64::from_ne_bytes(bytes),
-        Err(_) => now().as_ns(),
-    }
-}
-
 /// Lets the calling thread yield to the agent's other work and to the application.
 pub(crate) fn lower_thread_priority() {
     // On Linux, this concerns only the thread. Any process may lower its priority.
     let _ = rustix::process::nice(BACKGROUND_NICENESS);
-}
-
-/// Up to 256 bytes that nobody can guess.
-pub(crate) fn fill_with_secret(bytes: &mut [u8]) -> io::Result<()> {
-    let filled = rustix::rand::getrandom(&mut *bytes, rustix::rand::GetRandomFlags::empty())?;
-    assert_eq!(filled, bytes.len(), "getrandom gives up to 256 bytes at once (getrandom(2))");
-    Ok(())
 }
 
 /// The address of a packet socket (packet(7)): one interface, one ethertype.

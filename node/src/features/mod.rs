@@ -5,92 +5,50 @@
 //!
 //! **Invariant.** A feature imports another only as ARCHITECTURE.md lists it.
 
+#[cfg(target_os = "linux")]
 pub(crate) mod absence;
 pub mod abuse;
+#[cfg(target_os = "linux")]
 pub(crate) mod access;
+#[cfg(target_os = "linux")]
 pub mod backup;
 pub mod certificates;
+#[cfg(target_os = "linux")]
 pub(crate) mod configuration;
 mod context;
+#[cfg(target_os = "linux")]
 pub mod database;
 pub mod fence;
+#[cfg(target_os = "linux")]
 pub(crate) mod files;
+#[cfg(target_os = "linux")]
 pub(crate) mod firewall;
+#[cfg(target_os = "linux")]
 pub mod forwarding;
+#[cfg(target_os = "linux")]
 pub(crate) mod integrity;
+#[cfg(target_os = "linux")]
 pub mod jobs;
+#[cfg(target_os = "linux")]
 pub(crate) mod locks;
 pub mod notify;
+#[cfg(target_os = "linux")]
 pub(crate) mod pages;
+#[cfg(target_os = "linux")]
 pub(crate) mod rebuild;
+#[cfg(target_os = "linux")]
 pub mod release;
 pub(crate) mod secret_files;
+#[cfg(target_os = "linux")]
 pub mod status_page;
 
+#[cfg(target_os = "linux")]
 mod links;
+#[cfg(target_os = "linux")]
+mod start;
 
 pub(crate) use context::{Ask, Context, blocking};
+#[cfg(target_os = "linux")]
 pub(crate) use links::{Calls, Links, Reads};
-
-use tokio::task::JoinSet;
-
-use crate::base::config::Config;
-use crate::base::identity::Identity;
-use crate::transport::Transport;
-
-/// What only some features need, and a simulated agent lacks.
-pub(crate) struct Server<'a> {
-    pub(crate) config: &'a Config,
-    pub(crate) identity: &'a Identity,
-    pub(crate) transport: &'a Transport,
-    /// The stable name of this agent's kernel objects.
-    pub(crate) instance: &'a str,
-    pub(crate) calls: Calls,
-}
-
-/// Starts the features that run by themselves. None of them ends before the agent.
-pub(crate) fn start(
-    context: &Context,
-    server: Server<'_>,
-    links: &Links,
-    reads: Reads,
-    tasks: &mut JoinSet<()>,
-) {
-    let Server { config, identity, transport, instance, calls } = server;
-    tasks.spawn(absence::disks::run(context.clone()));
-    tasks.spawn(absence::full_disk::run(context.clone()));
-    tasks.spawn(access::run(context.clone()));
-    tasks.spawn(backup::run(context.clone(), calls.dumps, reads.dumps, links.snapshots.clone()));
-    tasks.spawn(certificates::run(context.clone(), links.certificate_claims.clone(), links.tls_keys.clone()));
-    tasks.spawn(configuration::run(context.clone()));
-    tasks.spawn(
-        database::Databases::new(
-            context.clone(),
-            config,
-            identity,
-            links.database_peers.subscribe(),
-            links.is_shutting_down.subscribe(),
-        )
-        .run(),
-    );
-    tasks.spawn(files::run(context.clone(), calls.files, reads.files, links.handovers.subscribe()));
-    tasks.spawn(
-        firewall::Keeper::new(
-            context.clone(),
-            config,
-            instance,
-            transport.clone(),
-            links.bans.subscribe(),
-            links.findings.clone(),
-        )
-        .run(),
-    );
-    tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
-    tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe()));
-    tasks.spawn(locks::run(context.clone()));
-    tasks.spawn(notify::heartbeat::run(context.clone()));
-    tasks.spawn(rebuild::run(context.clone(), identity.clone()));
-    tasks.spawn(release::run(context.clone(), calls.release, reads.release, links.comparisons.clone()));
-    tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));
-    tasks.spawn(status_page::run(context.clone(), links.tls_keys.clone()));
-}
+#[cfg(target_os = "linux")]
+pub(crate) use start::{Server, start};

@@ -33,7 +33,6 @@ pub(crate) use page::{ChosenBy, Response, Responses, document, escape};
 pub use page::{Page, RETRY_AFTER_S};
 pub(crate) use process::run_helper;
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX};
-pub(crate) use tls::certified_key;
 pub use tls::{Pem, TlsKeys};
 
 use crate::kernel::KernelError;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
@@ -39,21 +38,10 @@ impl std::fmt::Debug for Pem {
     }
 }
 
-/// `None` unless the key belongs to the chain.
-pub(crate) fn certified_key(chain_pem: &str, key_pem: &str) -> Option<CertifiedKey> {
-    let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<_, _>>().ok()?;
-    CertifiedKey::from_der(
-        chain,
-        PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).ok()?,
-        &ciphers::provider(),
-    )
-    .ok()
-}
-
 impl TlsKeys {
     /// Ignores one that cannot be read.
     pub fn insert(&self, name: Name, pem: Pem) {
-        if let Some(key) = certified_key(&pem.chain, &pem.key) {
+        if let Some(key) = ciphers::certified_key(&pem.chain, &pem.key) {
             self.0.send_modify(|all| drop(all.insert(name, Entry { pem, key: key.into() })));
         }
     }

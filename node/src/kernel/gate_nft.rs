@@ -10,7 +10,7 @@
 
 use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
 use super::{KernelError, nft};
-use crate::base::sys::now;
+use crate::base::clock::now;
 use crate::nft::{list, run};
 use crate::vip::rtnl::Link;
 use std::{

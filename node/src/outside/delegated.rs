@@ -86,8 +86,8 @@ async fn run(check: Check) -> Seen {
             let (shown, at) = super::ssh_server(&at, known).await;
             Seen::Ssh(shown, at)
         }
-        Check::Front(at, question) => {
-            timeout(CHECK_TIMEOUT, super::front(at, &question)).await.map_or(Seen::Nothing, Seen::Front)
-        }
+        Check::Front(at, question) => timeout(CHECK_TIMEOUT, super::checks::front(at, &question))
+            .await
+            .map_or(Seen::Nothing, Seen::Front),
     }
 }

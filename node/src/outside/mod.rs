@@ -7,76 +7,32 @@
 //! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 
 mod certificate;
+#[cfg(target_os = "linux")]
+mod checks;
+#[cfg(target_os = "linux")]
 mod delegated;
 mod ssh;
 mod ssh_login;
 mod ssh_packet;
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+#[cfg(target_os = "linux")]
+pub use checks::{check_access, run_check};
+#[cfg(target_os = "linux")]
+pub(crate) use delegated::answer_in_helper;
+
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use stead_proto::features::access::{AccessCheck, AccessResult};
-use stead_proto::health::Probed;
-use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
-use stead_proto::service::StatusRange;
-use stead_proto::sign::SecretKey;
+use stead_proto::outside::{HostKey, Ssh};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::service::{dial, http};
-pub(crate) use delegated::answer_in_helper;
-
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Runs one external check.
-pub async fn run_check(check: ExternalCheck) -> ExternalCheckResult {
-    match check {
-        ExternalCheck::Ssh { node, at, known } => {
-            let (shown, at) = delegated::ssh_server(at, known).await;
-            ExternalCheckResult::Ssh { node, shown, at }
-        }
-        ExternalCheck::Front { endpoint, holder, at, question } => {
-            let shown = delegated::front(at, question).await;
-            ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
-        }
-        ExternalCheck::Peer { endpoint, node, at, question } => {
-            let shown = delegated::front(at, question).await;
-            ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
-        }
-    }
-}
-
-/// Runs one access check. `key` is the node's own.
-pub async fn check_access(check: AccessCheck, key: &SecretKey) -> AccessResult {
-    match check {
-        AccessCheck::Login { node, at, host_key, user } => {
-            for at in at {
-                let Ok(Ok(stream)) = timeout(CHECK_TIMEOUT, TcpStream::connect(at)).await else { continue };
-                match ssh_login::log_in(stream, host_key, &user, key).await {
-                    Ok(result) => return AccessResult::Login { node, result: Some(result) },
-                    Err(error) => tracing::debug!(%at, %error, "cannot try a login"),
-                }
-            }
-            AccessResult::Login { node, result: None }
-        }
-        AccessCheck::Ports { node, at, ports } => {
-            let connect = |at: SocketAddr| async move {
-                timeout(CHECK_TIMEOUT, dial::connect_half_open(at, None)).await.ok()?.ok().map(|()| at.port())
-            };
-            let all = at.iter().flat_map(|address| ports.iter().map(|port| SocketAddr::new(*address, *port)));
-            let open: BTreeSet<u16> =
-                join_all(Vec::from_iter(all.map(connect))).await.into_iter().flatten().collect();
-            AccessResult::Ports { node, open: open.into_iter().collect() }
-        }
-    }
-}
 
 /// Returns the first address that shows the known key, or else the last that shows any key. `Closed` means
 /// that connections were refused or timed out, and none succeeded. Unroutable addresses are ignored.
-async fn ssh_server(at: &[SocketAddr], known: Option<HostKey>) -> (Option<Ssh>, Option<IpAddr>) {
+pub async fn ssh_server(at: &[SocketAddr], known: Option<HostKey>) -> (Option<Ssh>, Option<IpAddr>) {
     let (mut closed, mut open, mut shown) = (false, false, None);
     for at in at {
         match timeout(CHECK_TIMEOUT, TcpStream::connect(at)).await {
@@ -102,36 +58,5 @@ async fn ssh_server(at: &[SocketAddr], known: Option<HostKey>) -> (Option<Ssh>, 
     match shown {
         Some((key, at)) => (Some(Ssh::Key(key)), Some(at)),
         None => ((closed && !open).then_some(Ssh::Closed), None),
-    }
-}
-
-async fn front(at: SocketAddr, question: &Question) -> Front {
-    let seen = match question {
-        Question::Page { path, host, expect } => match dial::connect(at, None).await {
-            Ok(stream) => Ok(page(stream, path, host.as_deref(), *expect).await),
-            Err(error) => Err(error),
-        },
-        Question::Certificate { name } => match dial::connect(at, None).await {
-            Ok(stream) => Ok(certificate::of(stream, name).await),
-            Err(error) => Err(error),
-        },
-        Question::Open => dial::connect_half_open(at, None).await.map(|()| Front::AsExpected),
-    };
-    let is_closed = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
-    seen.unwrap_or_else(|error| if is_closed(error) { Front::Closed } else { Front::Nothing })
-}
-
-/// An incomplete status line is inconclusive.
-async fn page(stream: TcpStream, path: &str, host: Option<&str>, expect: StatusRange) -> Front {
-    let Ok(answer) = http::status_line(stream, &http::request(path, host)).await else {
-        return Front::Nothing;
-    };
-    if !answer.contains(&b'\n') {
-        return Front::Nothing;
-    }
-    match http::evaluate(&answer, expect) {
-        Probed::Ok => Front::AsExpected,
-        Probed::Bad(what) => Front::Other(what),
-        Probed::Refused | Probed::Timeout => Front::Nothing,
     }
 }

@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use ureq::http::{Request, StatusCode, request::Builder};
 
 use crate::base::web::{self, Error};
+#[cfg(target_os = "linux")]
 use crate::companion::helper::{Kind, Service};
 
 /// How much longer than the request itself the helper may take.
 const MARGIN: Duration = Duration::from_secs(5);
 
+#[cfg(target_os = "linux")]
 static HELPER: Service = Service::new(Kind::Providers);
 /// By their timeouts. They keep connections open, which saves a takeover some handshakes.
 static CLIENTS: Mutex<BTreeMap<Duration, ureq::Agent>> = Mutex::new(BTreeMap::new());
@@ -54,13 +56,7 @@ pub(crate) fn exchange(
         within,
         bytes_max,
     };
-    let answer = match HELPER.call(&exchange, within + MARGIN) {
-        Some(answer) => answer.unwrap_or_else(|error| {
-            Answer::Failed(format!("the helper that sends requests has failed: {error}"))
-        }),
-        None => send(&web::client(within), exchange),
-    };
-    match answer {
+    match send_in_helper(&exchange).unwrap_or_else(|| send(&web::client(within), exchange)) {
         Answer::Response(status, text) => {
             Ok((StatusCode::from_u16(status).map_err(|_| Error::Incomplete)?, text))
         }
@@ -77,6 +73,18 @@ pub(crate) fn answer_in_helper(exchange: Exchange) -> Answer {
         .or_insert_with(|| web::client(within))
         .clone();
     send(&client, exchange)
+}
+
+/// `None` outside an agent.
+#[cfg(target_os = "linux")]
+fn send_in_helper(exchange: &Exchange) -> Option<Answer> {
+    let failed = |error| Answer::Failed(format!("the helper that sends requests has failed: {error}"));
+    Some(HELPER.call(exchange, exchange.within + MARGIN)?.unwrap_or_else(failed))
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn send_in_helper(_: &Exchange) -> Option<Answer> {
+    None
 }
 
 fn send(client: &ureq::Agent, Exchange { method, url, headers, body, bytes_max, .. }: Exchange) -> Answer {

@@ -67,6 +67,7 @@ pub(super) fn udp_socket(bind: SocketAddr) -> io::Result<UdpSocket> {
         if bind.is_ipv6() {
             socket.set_only_v6(!bind.ip().is_unspecified())?;
         }
+        #[cfg(target_os = "linux")]
         socket.set_priority(SOCKET_PRIORITY)?;
         socket.bind(&bind.into())?;
         Ok(socket.into())

@@ -28,6 +28,7 @@ mod send;
 mod serve;
 mod supervise;
 mod tls;
+#[cfg(target_os = "linux")]
 pub(crate) mod tunnel;
 mod wire;
 

@@ -137,7 +137,7 @@ impl Schedule {
 async fn run(announcer: Announcer, mut orders: mpsc::Receiver<Order>) {
     let mut schedule = Schedule::default();
     loop {
-        let now = crate::base::sys::now();
+        let now = crate::base::clock::now();
         for address in schedule.take_due(now) {
             if let Err(error) = announcer.announce(address) {
                 tracing::warn!(%address, %error, "cannot announce an address to the network");
@@ -145,7 +145,7 @@ async fn run(announcer: Announcer, mut orders: mpsc::Receiver<Order>) {
         }
         let wait = schedule.next().map_or(Duration::MAX, |at| Duration::from_nanos(at.since(now).as_ns()));
         match tokio::time::timeout(wait, orders.recv()).await {
-            Ok(Some(order)) => schedule.apply(order, crate::base::sys::now()),
+            Ok(Some(order)) => schedule.apply(order, crate::base::clock::now()),
             Ok(None) => return,
             Err(_) => {}
         }

@@ -75,7 +75,7 @@ impl Vip {
     }
 
     /// Adds `address` (as a /32 or /128) until `valid_until`, rounded up to a second, or updates its
-    /// lifetime. `now` is [`crate::base::sys::now`].
+    /// lifetime. `now` is [`crate::base::clock::now`].
     pub fn claim(
         &mut self,
         address: IpAddr,

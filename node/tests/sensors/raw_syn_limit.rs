@@ -52,11 +52,11 @@ fn raw_syns_are_limited_by_the_kernel_alone() {
                     // Rewriting the limit does not refill the burst.
                     wait_for("the burst to refill", {
                         let free =
-                            stead_node::base::sys::now().after(stead_proto::time::Span::from_ms(2_100));
-                        move || stead_node::base::sys::now() >= free
+                            stead_node::base::clock::now().after(stead_proto::time::Span::from_ms(2_100));
+                        move || stead_node::base::clock::now() >= free
                     });
                     sensors.limit_raw_syns(limit(&[]));
-                    let begun = stead_node::base::sys::now();
+                    let begun = stead_node::base::clock::now();
                     let egress = counted(&mut sensors, || {
                         if frames {
                             let frame = |n| raw_syn(ipv6, n).frame();
@@ -65,7 +65,7 @@ fn raw_syns_are_limited_by_the_kernel_alone() {
                             send_raw(|n| (peer(ipv6), raw_syn(ipv6, n).packet()), COUNT);
                         }
                     });
-                    let seconds = stead_node::base::sys::now().since(begun).as_ms() / 1_000 + 1;
+                    let seconds = stead_node::base::clock::now().since(begun).as_ms() / 1_000 + 1;
                     let most = u64::from(RATE.burst) + seconds * u64::from(RATE.per_second);
                     let left = N - egress.syn_cut;
                     assert_eq!(egress.syn.forged(), N, "each is counted, ipv6 {ipv6}, frames {frames}");

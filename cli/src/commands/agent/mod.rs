@@ -131,6 +131,17 @@ fn restart_process(error: AgentError) -> Failure {
     error.into()
 }
 
+impl From<AgentError> for Failure {
+    fn from(error: AgentError) -> Self {
+        let text = error.to_string();
+        if matches!(error, AgentError::UplinkAppeared { .. } | AgentError::Recovers | AgentError::Rejoins) {
+            Self::Again(text)
+        } else {
+            Self::Failed(text)
+        }
+    }
+}
+
 /// Logs why a reloaded configuration is invalid.
 fn log_problems(problems: &Vec<Problem>) {
     for problem in problems {

@@ -35,7 +35,6 @@ use clap::Args;
 use output::{Protected, Shown};
 use overrides::Managed;
 use plan::{Fate, Plan};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use site_text::{HEADER, TOKEN_FILE};
 use stages::Stage;
 use std::path::PathBuf;
@@ -338,9 +337,7 @@ async fn site_file(
 fn write_password(path: &std::path::Path) -> std::io::Result<()> {
     let mut secret = zeroize::Zeroizing::new([0; 32]);
     if !path.exists() {
-        SystemRandom::new()
-            .fill(&mut *secret)
-            .map_err(|_| std::io::Error::other("there are no random numbers"))?;
+        stead_node::base::random::fill(&mut *secret)?;
         stead_node::base::replace::file(
             path,
             stead_node::base::replace::PRIVATE,

@@ -25,7 +25,7 @@ struct Checkout(PathBuf);
 
 impl Checkout {
     fn of(url: &str, revision: &str, base: &Path) -> Result<Self, String> {
-        let path = std::env::temp_dir().join(format!("stead-git-{:x}", stead_node::base::sys::random()));
+        let path = std::env::temp_dir().join(format!("stead-git-{:x}", stead_node::base::random::number()));
         DirBuilder::new()
             .mode(0o700)
             .create(&path)

@@ -25,7 +25,7 @@ use stead_proto::features::firewall::spec::Firewall;
 use stead_proto::id::NodeId;
 use stead_proto::limits::{FIREWALL_TRIAL_MS_MAX, PATIENCE};
 use stead_proto::order::Act;
-use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Ssh};
+use stead_proto::outside::Ssh;
 use stead_proto::report::inspection::Inspection;
 use stead_proto::site::{Ports, Site};
 use stead_proto::state::State;
@@ -112,14 +112,12 @@ async fn survey(session: &Session, state: &State, next: &Site, id: NodeId, inspe
             at.extend(ssh_ports.iter().map(|port| SocketAddr::new(found.ip(), *port)));
         }
     }
-    Server { name: state.name_of(id), inspection, ssh_ports, reached_at: reachable(id, at).await }
+    Server { name: state.name_of(id), inspection, ssh_ports, reached_at: reachable(at).await }
 }
 
-async fn reachable(node: NodeId, at: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+async fn reachable(at: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let checks = at.into_iter().map(async |at| {
-        let result =
-            stead_node::outside::run_check(ExternalCheck::Ssh { node, at: vec![at], known: None }).await;
-        matches!(result, ExternalCheckResult::Ssh { shown: Some(Ssh::Key(_)), .. }).then_some(at)
+        matches!(stead_node::outside::ssh_server(&[at], None).await, (Some(Ssh::Key(_)), _)).then_some(at)
     });
     join_all(checks).await.into_iter().flatten().collect()
 }
@@ -180,8 +178,8 @@ async fn verify(
     until(session, "waiting until the servers have the rules", have_begun).await;
     // Only after this time does a server report a peer as silent.
     let patience = tokio::time::sleep(Duration::from_millis(PATIENCE.as_ms()));
-    let connected = join_all(servers.iter().map(async |(id, server)| {
-        (!server.reached_at.is_empty() && reachable(*id, server.reached_at.clone()).await.is_empty())
+    let connected = join_all(servers.values().map(async |server| {
+        (!server.reached_at.is_empty() && reachable(server.reached_at.clone()).await.is_empty())
             .then_some(server.name.as_str())
     }));
     let (lost, ()) = progress::during("connecting to SSH", async { tokio::join!(connected, patience) }).await;

@@ -1,4 +1,4 @@
-//! `stead sync`, and `stead install-release`, which the agent starts.
+//! `stead sync`.
 
 use super::json::Releases;
 use super::{compare, text, view};
@@ -6,7 +6,7 @@ use crate::agreement::{Agreement, Answers};
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::inspections;
 use crate::commands::shared::lookup::no_such_node;
-use crate::commands::shared::session::{Interruption, Session, block_on, settled_state};
+use crate::commands::shared::session::{Interruption, Session, settled_state};
 use crate::exit::{Exit, Failure};
 use crate::output::note;
 use crate::progress;
@@ -14,9 +14,7 @@ use crate::words::{list, terminal_safe};
 use clap::Args;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use stead_node::features::release::installer;
 use stead_proto::features::release::scope::Scope;
 use stead_proto::features::release::{Ending, Progress, SyncRecord};
 use stead_proto::id::{Name, NodeId};
@@ -52,30 +50,6 @@ pub(crate) struct SyncArgs {
     /// Do not ask for confirmation
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
-}
-
-/// Install a release on this server; the agent starts this
-#[derive(Debug, Args)]
-#[command(
-    hide = true,
-    after_long_help = "\
-Examples:
-  stead sync
-  stead sync --dry-run"
-)]
-pub(crate) struct InstallReleaseArgs {
-    /// The agent's directory for releases
-    directory: PathBuf,
-    /// Put the earlier release back
-    #[arg(long)]
-    undo: bool,
-}
-
-pub(crate) fn install_release(
-    InstallReleaseArgs { directory, undo }: &InstallReleaseArgs,
-) -> Result<Exit, Failure> {
-    if *undo { block_on(installer::undo(directory)) } else { block_on(installer::install(directory)) }
-        .map(|()| Exit::Ok)
 }
 
 pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Failure> {

@@ -2,6 +2,8 @@
 
 pub(crate) mod away;
 pub(crate) mod command;
+#[cfg(target_os = "linux")]
+pub(crate) mod install;
 mod json;
 pub(crate) mod section;
 mod text;

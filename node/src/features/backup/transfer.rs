@@ -86,7 +86,7 @@ impl Dump {
         Self::Remote(Remote {
             call,
             from,
-            next: Read { backup: backup.clone(), dump: crate::base::sys::random(), chunk: 0, fetch },
+            next: Read { backup: backup.clone(), dump: crate::base::random::number(), chunk: 0, fetch },
         })
     }
 

@@ -22,7 +22,8 @@ use super::error::Error;
 use super::x509::Leaf;
 use crate::base::ciphers;
 use crate::base::replace::{self, Replacement};
-use crate::holding::{Pem, certified_key};
+#[cfg(target_os = "linux")]
+use crate::holding::Pem;
 
 const CHAIN: &str = "fullchain.pem";
 const KEY: &str = "privkey.pem";
@@ -48,10 +49,11 @@ pub(super) struct Directory {
 impl Pair {
     pub(super) fn parse(chain_pem: String, key_pem: String) -> Option<Self> {
         let key_pem = Zeroizing::new(key_pem);
-        let key = Arc::new(certified_key(&chain_pem, &key_pem)?);
+        let key = Arc::new(ciphers::certified_key(&chain_pem, &key_pem)?);
         Some(Self { leaf: Leaf::parse(key.cert.first()?)?, chain_pem, key_pem, key })
     }
 
+    #[cfg(target_os = "linux")]
     pub(super) fn pem(&self) -> Pem {
         Pem { hosts: self.leaf.names.clone(), chain: self.chain_pem.clone(), key: self.key_pem.to_string() }
     }

@@ -10,158 +10,22 @@ mod account;
 mod acme;
 mod error;
 mod files;
+#[cfg(target_os = "linux")]
+mod job;
 mod order;
+#[cfg(target_os = "linux")]
 mod renewer;
+#[cfg(target_os = "linux")]
 mod revoker;
 #[cfg(test)]
 mod tests;
+#[cfg(target_os = "linux")]
 mod token;
 pub mod trial;
 mod x509;
 
+#[cfg(target_os = "linux")]
+pub(crate) use job::{Claims, run};
+#[cfg(target_os = "linux")]
 pub(crate) use token::TokenUses;
 pub use x509::Leaf;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
-
-use stead_proto::features::certificates::renewal::Rank;
-use stead_proto::features::certificates::seen::CertificateClaim;
-use stead_proto::features::certificates::spec::CertificateSpec;
-use stead_proto::id::{ClusterId, Name, NodeId};
-use stead_proto::limits::{CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX, NODES_MAX};
-use stead_proto::state::State;
-use tokio::runtime::Handle;
-use tokio::sync::{broadcast, watch};
-
-use super::Context;
-use crate::holding::TlsKeys;
-use error::Error;
-
-/// Beside the node's key for the files of the application, and in the data directory for the agent's own.
-const DIRECTORY: &str = "certificates";
-/// How often the threads look for work.
-const TICK: Duration = Duration::from_secs(1);
-
-/// The queue of unverified claims. It may lose some, because nodes repeat them.
-#[derive(Clone, Debug)]
-pub(crate) struct Claims(broadcast::Sender<(NodeId, Arc<CertificateClaim>)>);
-
-/// One certificate with fixed settings. Its threads end when the settings change.
-#[derive(Clone)]
-struct Job {
-    context: Context,
-    claims: Claims,
-    keys: TlsKeys,
-    name: Name,
-    spec: CertificateSpec,
-    runtime: Handle,
-    /// All nodes seen isolated. The state forgets an isolation when the node is removed.
-    isolated: watch::Receiver<BTreeSet<NodeId>>,
-    /// Written by the revoker, and reported by the renewer.
-    revocation_error: watch::Sender<Option<String>>,
-}
-
-/// Keeps the threads of each certificate running.
-pub(crate) async fn run(context: Context, claims: Claims, keys: TlsKeys) {
-    let mut states = context.states.clone();
-    let isolated = watch::Sender::new(BTreeSet::new());
-    let mut threads: BTreeMap<Name, JoinHandle<()>> = BTreeMap::new();
-    loop {
-        let state = states.borrow_and_update().clone();
-        isolated.send_modify(|all| all.extend(state.isolations.keys()));
-        threads.retain(|_, thread| !thread.is_finished());
-        for (name, spec) in &state.site.certificates {
-            if threads.contains_key(name) || Rank::of(&state, context.me).is_none() {
-                continue;
-            }
-            let job = Job {
-                context: context.clone(),
-                claims: claims.clone(),
-                keys: keys.clone(),
-                name: name.clone(),
-                spec: spec.clone(),
-                runtime: Handle::current(),
-                isolated: isolated.subscribe(),
-                revocation_error: watch::Sender::default(),
-            };
-            match thread::Builder::new().name("stead-renewer".into()).spawn(move || job.run()) {
-                Ok(thread) => drop(threads.insert(name.clone(), thread)),
-                Err(error) => tracing::warn!(certificate = %name, %error, "cannot start a thread"),
-            }
-        }
-        tokio::select! {
-            changed = states.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(TICK), if !state.site.certificates.is_empty() => {}
-        }
-    }
-}
-
-impl Default for Claims {
-    fn default() -> Self {
-        Self(broadcast::Sender::new(NODES_MAX * CERTIFICATES_MAX))
-    }
-}
-
-impl Claims {
-    pub(crate) fn offer(&self, node: NodeId, claim: CertificateClaim) {
-        if claim.leaf.len() <= CERTIFICATE_BYTES_MAX {
-            // A witness has no receiver.
-            let _ = self.0.send((node, Arc::new(claim)));
-        }
-    }
-}
-
-impl Job {
-    /// If one thread ends, the other does too, and both are started again.
-    fn run(&self) {
-        let mut revoker = revoker::Revoker::new(self);
-        thread::scope(|scope| {
-            let (_running, ended) = std::sync::mpsc::sync_channel::<()>(0);
-            let revoking =
-                thread::Builder::new().name("stead-revoker".into()).spawn_scoped(scope, move || {
-                    while ended.recv_timeout(TICK) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-                        revoker.step();
-                    }
-                });
-            let mut renewer = renewer::Renewer::new(self);
-            while revoking.as_ref().is_ok_and(|thread| !thread.is_finished()) && self.pause(TICK).is_ok() {
-                renewer.step();
-            }
-        });
-        if !self.state().site.certificates.contains_key(&self.name) {
-            self.keys.remove(&self.name);
-        }
-    }
-
-    fn state(&self) -> Arc<State> {
-        self.context.state()
-    }
-
-    fn cluster(&self) -> ClusterId {
-        self.state().cluster
-    }
-
-    /// `None` once this job must end.
-    fn rank(&self) -> Option<Rank> {
-        let state = self.state();
-        let is_current = state.site.certificates.get(&self.name) == Some(&self.spec);
-        Rank::of(&state, self.context.me).filter(|_| is_current && !self.context.events.is_closed())
-    }
-
-    fn pause(&self, time: Duration) -> Result<(), Error> {
-        let begun = Instant::now();
-        while self.rank().is_some() {
-            let Some(left) = time.checked_sub(begun.elapsed()) else { return Ok(()) };
-            thread::sleep(left.min(TICK));
-        }
-        Err(Error::Cancelled)
-    }
-
-    fn data_file(&self, file: &str) -> PathBuf {
-        self.context.data_dir.join(DIRECTORY).join(self.name.as_str()).join(file)
-    }
-}

@@ -16,7 +16,7 @@ use super::account::{Account, base64};
 use super::acme::{Ca, Reply};
 use super::error::Error;
 use super::files::{self, Pair};
-use super::{Job, x509};
+use super::x509;
 use crate::api::{Failure, items, text};
 use crate::dns::{Challenge, NameServers, TextChange};
 
@@ -47,20 +47,6 @@ pub(super) struct Client<'a> {
     pub(super) account: Account,
     /// Lists the challenges that may be published.
     pub(super) challenges_file: PathBuf,
-}
-
-impl Customer for Job {
-    fn spec(&self) -> &CertificateSpec {
-        &self.spec
-    }
-
-    fn wait(&self, time: Duration) -> Result<(), Error> {
-        self.pause(time)
-    }
-
-    fn change(&self, challenge: &Challenge, change: TextChange) -> Result<(), Failure> {
-        self.change_challenge(challenge, change)
-    }
 }
 
 impl Client<'_> {

@@ -17,8 +17,9 @@ use super::account::Account;
 use super::acme::{Ca, CaClock};
 use super::error::{Error, ReloadError};
 use super::files::{self, Directory, Pair};
+use super::job::Job;
 use super::order::Client;
-use super::{Job, x509};
+use super::x509;
 use crate::base::text::hex;
 use crate::log_events;
 use crate::service::exec;
@@ -91,7 +92,7 @@ pub(super) struct Renewer<'a> {
 
 impl<'a> Renewer<'a> {
     pub(super) fn new(job: &'a Job) -> Self {
-        let default = || job.context.home.join(super::DIRECTORY).join(job.name.as_str());
+        let default = || job.context.home.join(super::job::DIRECTORY).join(job.name.as_str());
         let path = job.spec.directory.as_ref().map_or_else(default, Into::into);
         let mut renewer = Self {
             job,

@@ -14,9 +14,9 @@ use stead_proto::site::tokens::TokenUse;
 use stead_proto::site::values::Secret;
 use stead_proto::state::State;
 
-use super::Job;
 use super::account::{Account, base64, derive_secret};
 use super::error::Error;
+use super::job::Job;
 use crate::api::Failure;
 use crate::dns::{Challenge, TextChange};
 

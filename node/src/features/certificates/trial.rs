@@ -12,7 +12,6 @@ use super::acme::Ca;
 use super::error::Error;
 use super::order::{Client, Customer};
 use super::x509;
-use crate::base::sys;
 use crate::dns::{Challenge, Failure, TextChange};
 
 /// Its certificates count against no limit that matters, and no browser trusts them.
@@ -40,7 +39,7 @@ pub fn order(
     let ca = if spec.ca == LETS_ENCRYPT { LETS_ENCRYPT_STAGING.into() } else { spec.ca.clone() };
     let (trial, mut secret) =
         (Trial { spec: CertificateSpec { ca, ..spec.clone() }, is_cancelled }, Zeroizing::new([0; 32]));
-    sys::fill_with_secret(&mut *secret).map_err(|_| Error::Key)?;
+    crate::base::random::fill(&mut *secret).map_err(|_| Error::Key)?;
     let mut ca = Ca::connect(&trial.spec)?;
     let account = ca.register(Account::of(&*secret)?)?;
     let mut client =

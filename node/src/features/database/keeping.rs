@@ -92,7 +92,7 @@ impl Keeping {
 
     /// Runs until the settings change.
     async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
-        let mut keeper = Keeper::new(crate::base::sys::random(), self.confirmed.last, Rules::SOUND);
+        let mut keeper = Keeper::new(crate::base::random::number(), self.confirmed.last, Rules::SOUND);
         let (mut is_primary, mut restricted) = (false, None);
         loop {
             let mut local = installed.observe().await;

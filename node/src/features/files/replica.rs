@@ -89,7 +89,7 @@ impl Replica {
             path: path.into(),
             receiver: Receiver::new(intake, &home),
             home,
-            inner: Inner { index, run: crate::base::sys::random(), ..Inner::default() }.into(),
+            inner: Inner { index, run: crate::base::random::number(), ..Inner::default() }.into(),
         }
     }
 
@@ -234,7 +234,7 @@ impl Replica {
             let inner = &mut *self.inner_mut();
             inner.index.files.remove(path);
             inner.lost.remove(path);
-            inner.run = crate::base::sys::random();
+            inner.run = crate::base::random::number();
         }
         Ok(())
     }
@@ -289,8 +289,10 @@ impl Replica {
         }
         // This is a new directory, or one that was emptied as a whole.
         if tree.marker() != Some(self.inner().index.id) {
-            let (index, run) =
-                (Index { id: crate::base::sys::random(), ..Index::default() }, crate::base::sys::random());
+            let (index, run) = (
+                Index { id: crate::base::random::number(), ..Index::default() },
+                crate::base::random::number(),
+            );
             self.receiver
                 .begin_filling()
                 .and_then(|()| tree.mark(index.id))

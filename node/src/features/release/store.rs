@@ -27,7 +27,7 @@ use stead_proto::limits::LISTING_BYTES_MAX;
 
 use super::{Error, system};
 use crate::base::text::hex;
-use crate::base::{disk, no_follow, replace, sys};
+use crate::base::{disk, no_follow, replace};
 
 const SALT: &str = "salt";
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -44,7 +44,7 @@ impl Store {
             return Ok(salt);
         }
         let mut salt = Digest::default();
-        sys::fill_with_secret(&mut salt).map_err(Error::at(self.0.join(SALT)))?;
+        crate::base::random::fill(&mut salt).map_err(Error::at(self.0.join(SALT)))?;
         self.set_salt(salt).map(|()| salt)
     }
 

@@ -45,7 +45,7 @@ pub use kinds::{Hook, Missing, Sensor};
 pub use raw_syn_limit::RawSynLimit;
 pub use sketch::TopDestination;
 
-use crate::base::sys::now;
+use crate::base::clock::now;
 use crate::instance_lock::InstanceLock;
 use crate::log_events;
 use crate::vip::rtnl::Rtnl;

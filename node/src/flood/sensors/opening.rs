@@ -6,7 +6,7 @@ use super::{
     Hook, Sensor, Sensors, packet_counter::UplinkCounters, syn_counter_bpf::BpfSynCounter,
     syn_counter_nft::NetdevCounters, syn_counter_tcp::KernelCounters,
 };
-use crate::base::sys::now;
+use crate::base::clock::now;
 use crate::instance_lock::InstanceLock;
 use crate::kernel::KernelError;
 use crate::vip::rtnl::{Link, Rtnl, RtnlError};

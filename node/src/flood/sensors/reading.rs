@@ -19,10 +19,10 @@ impl Sensors {
         let mut kernel = None;
         let mut failed = None;
         for _ in 0..PAIR_TRIES {
-            let begun = crate::base::sys::now();
+            let begun = crate::base::clock::now();
             netdev = self.netdev.as_mut().map(|(counters, _)| counters.read());
             kernel = self.kernel.as_mut().map(|(counters, _)| counters.read());
-            if crate::base::sys::now().since(begun) <= PAIR_GAP_MAX {
+            if crate::base::clock::now().since(begun) <= PAIR_GAP_MAX {
                 break;
             }
         }

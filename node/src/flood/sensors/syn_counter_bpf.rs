@@ -279,7 +279,7 @@ impl fmt::Debug for BpfSynCounter {
 /// A random hash seed, so that an attacker cannot choose destinations that collide.
 fn seed() -> Result<u64, KernelError> {
     let mut bytes = [0; 8];
-    sys::fill_with_secret(&mut bytes)?;
+    crate::base::random::fill(&mut bytes)?;
     Ok(u64::from_ne_bytes(bytes))
 }
 

@@ -48,10 +48,8 @@ pub(super) fn question(name: &Host, kind: Rtype, recursive: bool) -> Vec<u8> {
 
 /// An unpredictable message ID.
 pub(super) fn id() -> u16 {
-    let mut bytes = [0; 2];
-    // If this failed, TLS and the mesh would not work either.
-    let _ = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
-    u16::from_ne_bytes(bytes)
+    let [high, low, ..] = crate::base::random::number().to_ne_bytes();
+    u16::from_ne_bytes([high, low])
 }
 
 /// Sends all requests over one TCP connection and returns the replies in request order.

@@ -1,6 +1,7 @@
 //! `stead backup`.
 
 mod list;
+#[cfg(target_os = "linux")]
 mod restore;
 mod run;
 
@@ -18,6 +19,7 @@ Examples:
 pub(crate) enum BackupCommand {
     List(list::ListArgs),
     Run(run::RunArgs),
+    #[cfg(target_os = "linux")]
     Restore(restore::RestoreArgs),
 }
 
@@ -25,6 +27,7 @@ pub(crate) async fn run(session: &Session, command: &BackupCommand) -> Result<Ex
     match command {
         BackupCommand::List(args) => list::run(session, args).await,
         BackupCommand::Run(args) => run::run(session, args).await,
+        #[cfg(target_os = "linux")]
         BackupCommand::Restore(args) => restore::run(session, args).await,
     }
 }

@@ -1,0 +1,68 @@
+//! Starts the features in an agent.
+
+use tokio::task::JoinSet;
+
+use super::{
+    Calls, Context, Links, Reads, absence, access, backup, certificates, configuration, database, files,
+    firewall, integrity, jobs, locks, notify, rebuild, release, secret_files, status_page,
+};
+use crate::base::config::Config;
+use crate::base::identity::Identity;
+use crate::transport::Transport;
+
+/// What only some features need, and a simulated agent lacks.
+pub(crate) struct Server<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) identity: &'a Identity,
+    pub(crate) transport: &'a Transport,
+    /// The stable name of this agent's kernel objects.
+    pub(crate) instance: &'a str,
+    pub(crate) calls: Calls,
+}
+
+/// Starts the features that run by themselves. None of them ends before the agent.
+pub(crate) fn start(
+    context: &Context,
+    server: Server<'_>,
+    links: &Links,
+    reads: Reads,
+    tasks: &mut JoinSet<()>,
+) {
+    let Server { config, identity, transport, instance, calls } = server;
+    tasks.spawn(absence::disks::run(context.clone()));
+    tasks.spawn(absence::full_disk::run(context.clone()));
+    tasks.spawn(access::run(context.clone()));
+    tasks.spawn(backup::run(context.clone(), calls.dumps, reads.dumps, links.snapshots.clone()));
+    tasks.spawn(certificates::run(context.clone(), links.certificate_claims.clone(), links.tls_keys.clone()));
+    tasks.spawn(configuration::run(context.clone()));
+    tasks.spawn(
+        database::Databases::new(
+            context.clone(),
+            config,
+            identity,
+            links.database_peers.subscribe(),
+            links.is_shutting_down.subscribe(),
+        )
+        .run(),
+    );
+    tasks.spawn(files::run(context.clone(), calls.files, reads.files, links.handovers.subscribe()));
+    tasks.spawn(
+        firewall::Keeper::new(
+            context.clone(),
+            config,
+            instance,
+            transport.clone(),
+            links.bans.subscribe(),
+            links.findings.clone(),
+        )
+        .run(),
+    );
+    tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
+    tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe()));
+    tasks.spawn(locks::run(context.clone()));
+    tasks.spawn(notify::heartbeat::run(context.clone()));
+    tasks.spawn(rebuild::run(context.clone(), identity.clone()));
+    tasks.spawn(release::run(context.clone(), calls.release, reads.release, links.comparisons.clone()));
+    tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));
+    tasks.spawn(status_page::run(context.clone(), links.tls_keys.clone()));
+}
