@@ -49,7 +49,9 @@ pub(super) async fn print(command: &mut Command) -> Result<String, Error> {
     if output.status.success() {
         Ok(output.stdout.trim().into())
     } else {
-        Err(Error::Refused(format!("{}: {}", program::name_of(command), output.stderr.trim())))
+        // `docker exec` reports a missing program on the standard output.
+        let complaint = if output.stderr.trim().is_empty() { &output.stdout } else { &output.stderr };
+        Err(Error::Refused(format!("{}: {}", program::name_of(command), complaint.trim())))
     }
 }
 

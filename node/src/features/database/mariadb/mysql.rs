@@ -66,8 +66,9 @@ loose_mysql_native_password = ON",
     },
 };
 
+/// In a container, stead's settings name an init file, which is not for this server. MySQL refuses an empty name.
 const COPY: &str = r#"
-own="$own --loose-mysqlx=0 --sync-binlog=0"
+own="$own --loose-mysqlx=0 --sync-binlog=0 ${MYSQL_HOME:+--init-file=/dev/null}"
 mysqld $own --initialize-insecure > /dev/null 2>&1 || fail
 load="$load --user=root"
 position=--set-gtid-purged=ON"#;

@@ -20,7 +20,7 @@ umask 077
 tables=$(MYSQL_PWD=$PASSWORD $CLIENT $PRIMARY -Ns \
     -e "select count(*) from information_schema.tables where table_schema not in ('sys', 'information_schema', 'performance_schema')")
 own="--datadir=$NEW --socket=$NEW/stead.sock --pid-file=$NEW/stead.pid --log-error=$NEW/stead.log --skip-networking"
-own="$own --innodb-buffer-pool-size=128M ${MYSQL_HOME:+--init-file=}"
+own="$own --innodb-buffer-pool-size=128M"
 load="$CLIENT --no-defaults --socket=stead.sock $PLAIN --binary-mode --max-allowed-packet=1G"
 fail() { grep -m 1 ERROR stead.log >&2; exit 1; }"#,
     r#"

@@ -48,7 +48,7 @@ loose_slave_connections_needed_for_purge = 0",
 
 /// Without the flag, an upgrade of Debian's package would move the directory away.
 const COPY: &str = r#"
-own="$own --debug-no-sync"
+own="$own --debug-no-sync ${MYSQL_HOME:+--init-file=}"
 mariadb-install-db $own --skip-test-db --auth-root-socket-user=mysql --skip-log-bin --read-only=0 > /dev/null 2>&1 || fail
 touch "debian-$RELEASE.flag"
 load="$load --user=mysql --skip-print-query-on-error"
