@@ -33,6 +33,7 @@ pub(crate) const PACKAGES: &[(&str, &str)] = &[
     ("pg_lsclusters", "postgresql"),
     ("promtool", "prometheus"),
     ("qemu-system-x86_64", "qemu-system-x86"),
+    ("redis-server", "redis-server"),
     ("restic", "restic"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),

@@ -293,7 +293,7 @@ impl Mesh {
         let is_writer = |name| state.files_holder(name).is_some_and(|(holder, _)| holder == self.me);
         let mut databases =
             site.databases.iter().filter(|(_, spec)| spec.endpoint.as_ref().is_none_or(|of| of == endpoint));
-        databases.all(|(name, _)| has_primary(name)) && site.sqlite_of(endpoint).all(is_writer)
+        databases.all(|(name, _)| has_primary(name)) && site.files_written_by(endpoint).all(is_writer)
     }
 
     /// An isolated node has no majority either, but its peers tell of that.

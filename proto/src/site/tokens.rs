@@ -3,7 +3,6 @@
 //! It routes visitors and answers certificate challenges for the others, so a break-in on a web server finds no token.
 
 use super::Site;
-use crate::features::files::spec::FilesKind;
 use crate::id::{Name, NodeId};
 use crate::limits::{ADDRESSES_MAX, NODES_MAX};
 use crate::plan::Epoch;
@@ -44,7 +43,7 @@ pub enum TokenUse {
 impl Site {
     /// The backups whose proof has `server` run a dump that another server has made.
     pub fn dumps_run_on<'s>(&'s self, server: &'s Name) -> impl Iterator<Item = &'s Name> {
-        let is_directory = |of| self.files.get(of).is_some_and(|spec| spec.kind == FilesKind::Directory);
+        let is_directory = |of| self.files.get(of).is_some_and(|spec| !spec.is_sqlite());
         self.backups
             .iter()
             .filter(move |(_, spec)| spec.proof.on.contains(server) && !is_directory(&spec.of))

@@ -27,6 +27,14 @@ pub fn is_plain_path(path: &str) -> bool {
     path.len() <= TEXT_BYTES_MAX && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_part))
 }
 
+/// Whether `path` is `directory`, or lies in it. Neither may end with a slash.
+#[must_use]
+pub fn is_within(path: impl AsRef<[u8]>, directory: impl AsRef<[u8]>) -> bool {
+    path.as_ref()
+        .strip_prefix(directory.as_ref())
+        .is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
+}
+
 pub(crate) fn check_texts(table: &str, texts: [&String; 2], report_error: &mut impl FnMut(&str, String)) {
     for (key, _) in ["title", "message"].iter().zip(texts).filter(|(_, text)| text.len() > TEXT_BYTES_MAX) {
         report_error(&format!("{table}.{key}"), format!("keep it below {TEXT_BYTES_MAX} bytes"));

@@ -43,7 +43,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("files::FilePath", FilePath::try_from(b"a/\xe4".to_vec()).unwrap(), LIMIT);
     samples.add_all(
         "files::FilesKind",
-        every!(FilesKind: Directory; Sqlite { endpoint: name("www") };),
+        every!(FilesKind: Directory; Sqlite { endpoint: name("www") }; Redis { endpoint: name("www"), service: name("queue") };),
         LIMIT,
     );
     samples.add("sqlite::Version", version, LIMIT);

@@ -59,6 +59,11 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
                 "{path} must exist on {servers}, and belong to the application's user. Each gets the files of the others. If two have \
                  different files of one name, both versions stay."
             ),
+            FilesKind::Redis { endpoint, .. } => format!(
+                "What Redis saves in {path} is taken from {}, which should hold {endpoint} now. Other data there is set aside. \
+                 If the holder is lost, so is what Redis has not saved.",
+                spec.on.first()?
+            ),
             FilesKind::Sqlite { endpoint } => format!(
                 "{path} is taken from {}, which should hold {endpoint} now. A different database on another server is set aside. \
                  Install sqlite3 on {servers}. If the holder of {endpoint} is lost, the last {} s of changes may be set aside too.",

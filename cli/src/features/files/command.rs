@@ -185,7 +185,7 @@ fn decide(
                 FilesKind::Directory => format!(
                     "The other servers will delete or replace the files of {name} that {server} has lost."
                 ),
-                FilesKind::Sqlite { .. } => format!(
+                FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => format!(
                     "The database {name} on {server} will replace that of the other servers, with all later changes."
                 ),
             };
@@ -204,7 +204,7 @@ fn decide(
                     "The files of {name} that were deleted or replaced since {} will come back.",
                     date(*at)
                 ),
-                FilesKind::Sqlite { .. } => {
+                FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => {
                     format!("The database {name} will return to {} or earlier, on all servers.", date(*at))
                 }
             };

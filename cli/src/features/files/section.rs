@@ -13,19 +13,20 @@ const EVERY_MS_DEFAULT: u32 = 5_000;
 /// `None` if a key is missing or invalid. That is reported.
 pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {
     let on = table.require("on", ON_EXAMPLE).and_then(|value| value.parse_all("server name", ON_EXAMPLE));
-    let place = match (table.get("path"), table.get("sqlite")) {
-        (Some(path), None) => path.text().zip(Some(FilesKind::Directory)),
-        (None, Some(path)) => {
+    let place = match (table.get("path"), table.get("sqlite"), table.get("redis")) {
+        (Some(path), None, None) => path.text().zip(Some(FilesKind::Directory)),
+        (None, Some(path), None) => {
             let only = site.endpoints.keys().next().filter(|_| site.endpoints.len() == 1);
             let named =
                 if only.is_some() { table.get("endpoint") } else { table.require("endpoint", "\"www\"") };
             let endpoint = named.and_then(|value| value.parse("name", "\"www\"")).or(only.cloned());
             path.text().zip(endpoint.map(|endpoint| FilesKind::Sqlite { endpoint }))
         }
+        (None, None, Some(path)) => path.text().zip(read_redis(table, site)),
         _ => {
             table.complain(
                 "",
-                "needs either `path` or `sqlite`; write for example path = \"/srv/app/uploads\"",
+                "needs one of `path`, `sqlite` and `redis`; write for example path = \"/srv/app/uploads\"",
             );
             None
         }
@@ -44,6 +45,16 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {
         path: path.trim_end_matches('/').into(),
         every_ms: every.unwrap_or(EVERY_MS_DEFAULT),
     })
+}
+
+fn read_redis(table: &Table<'_>, site: &Site) -> Option<FilesKind> {
+    let value = table.require("service", "\"redis\"")?;
+    let service: Name = value.parse("name", "\"redis\"")?;
+    let job = site.services.get(&service).and_then(|service| service.job.as_ref());
+    if job.is_none() {
+        value.complain("is no service with run = \"holder\"; Redis must run only on the holder");
+    }
+    Some(FilesKind::Redis { endpoint: job?.endpoint.clone(), service })
 }
 
 fn read_intake(table: &Table<'_>) -> Intake {
@@ -72,12 +83,11 @@ fn megabytes(text: &str) -> Option<u32> {
 pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
     let mut lines = Lines::under(&format!("[files.{}]", key(name)));
     lines.set("on", names(spec.on.iter()));
+    lines.set(spec.path_key(), quoted(&spec.path));
     match &spec.kind {
-        FilesKind::Directory => lines.set("path", quoted(&spec.path)),
-        FilesKind::Sqlite { endpoint } => {
-            lines.set("sqlite", quoted(&spec.path));
-            lines.set("endpoint", quoted(endpoint.as_str()));
-        }
+        FilesKind::Directory => {}
+        FilesKind::Sqlite { endpoint } => lines.set("endpoint", quoted(endpoint.as_str())),
+        FilesKind::Redis { service, .. } => lines.set("service", quoted(service.as_str())),
     }
     lines.set("every", quoted(&ms_text(spec.every_ms)));
     if spec.intake.executable {
@@ -104,6 +114,21 @@ mod tests {
         let site = SiteFile::parse("site.toml", text).unwrap().site;
         assert_eq!(Vec::from_iter(site.files.values().map(|file| file.every_ms)), [60_000, 5_000, 5_000]);
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+    }
+
+    #[test]
+    fn redis_must_be_a_job_and_lie_in_no_shared_directory() {
+        let text = "[endpoint.www]\naddress = '192.0.2.1'\nports = [80]\n[service.redis]\nrun = 'holder'\nunit = 'redis.service'\n\
+                    [files.queue]\non = ['a', 'b']\nredis = '/srv/redis'\nservice = 'redis'\n";
+        let site = SiteFile::parse("site.toml", text).unwrap().site;
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+        let problem = |text: &str| SiteFile::parse("site.toml", text).unwrap_err()[0].to_string();
+        let everywhere = text.replace("run = 'holder'\nunit = 'redis.service'", "check = { tcp = 6379 }");
+        assert!(problem(&everywhere).contains("only on the holder"));
+        assert!(
+            problem(&format!("{text}[files.all]\non = ['a', 'b']\npath = '/srv'"))
+                .contains("covers this path")
+        );
     }
 
     #[test]

@@ -9,7 +9,6 @@ use std::path::Path;
 
 use stead_proto::features::backup::spec::Proof;
 use stead_proto::features::database::spec::Engine;
-use stead_proto::features::files::spec::FilesKind;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 use tokio::process::Command;
@@ -198,7 +197,7 @@ pub(super) fn judge(answer: &str, site: &Site, of: &Name, proof: &Proof) -> Resu
 }
 
 fn is_directory(site: &Site, name: &Name) -> bool {
-    site.files.get(name).is_some_and(|spec| spec.kind == FilesKind::Directory)
+    site.files.get(name).is_some_and(|spec| !spec.is_sqlite())
 }
 
 pub(super) async fn remove(directory: &Path) -> Result<(), Error> {

@@ -1,4 +1,4 @@
-//! What the thread of a directory or of a SQLite database needs: its settings, its peers and its reports.
+//! What the thread of a directory or of a database needs: its settings, its peers and its reports.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The site's directories and SQLite databases: one thread for each that this server has, and answers for the other servers.
+//! The site's directories, SQLite and Redis: one thread for each that this server has, and answers for the other servers.
 //!
 //! Each server scans its own directory, and fetches what the others have found. `stead_proto::features::files` decides which
 //! version of a file stays.
@@ -6,6 +6,7 @@
 //! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
 
 mod brake;
+mod databases;
 mod directory;
 mod follower;
 mod index;
@@ -14,7 +15,6 @@ mod job;
 mod journal;
 mod messages;
 mod replica;
-mod sqlite;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -58,7 +58,7 @@ pub(crate) struct DumpError {
 #[derive(Clone)]
 enum Shared {
     Directory(Arc<Replica>),
-    Sqlite(Arc<sqlite::Offer>),
+    Database(Arc<databases::Offer>),
 }
 
 type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
@@ -94,7 +94,7 @@ pub(crate) async fn run(
                 let shared = shared.clone();
                 answers.spawn_blocking(move || reply.send(encode(&match shared {
                     Shared::Directory(replica) => replica.answer(&question),
-                    Shared::Sqlite(offer) => offer.answer(peer, &question),
+                    Shared::Database(offer) => offer.answer(peer, &question),
                 })));
             }
             () = tokio::time::sleep(TICK), if !state.site.files.is_empty() || !running.is_empty() => {}
@@ -104,12 +104,12 @@ pub(crate) async fn run(
 
 /// A command that prints the local directory or database as a tar archive, with the rights of its owner.
 pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
-    let (path, script) =
-        (Path::new(spec.directory()), if spec.writer().is_some() { sqlite::ARCHIVE } else { ARCHIVE });
+    let path = Path::new(spec.directory());
+    let script = if spec.writer().is_some() { databases::archive_script(spec) } else { ARCHIVE.into() };
     let tree =
         tree::Tree::open(path, spec.intake).map_err(|source| DumpError { path: path.into(), source })?;
     let mut command = tree.command(path, "/bin/sh");
-    command.args(["-c", script, &spec.path]);
+    command.args(["-c", &script, &spec.path]);
     Ok(command)
 }
 
@@ -146,7 +146,7 @@ fn start(
         FilesKind::Directory => Shared::Directory(
             Replica::open(context.me, Path::new(&spec.path), home.clone(), spec.intake).into(),
         ),
-        FilesKind::Sqlite { .. } => Shared::Sqlite(Arc::default()),
+        FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => Shared::Database(Arc::default()),
     };
     let job = job::Job {
         context: context.clone(),
@@ -160,7 +160,7 @@ fn start(
         sys::lower_thread_priority();
         match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
             (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica, &home),
-            (Ok(runtime), Shared::Sqlite(offer)) => sqlite::run(&job, &runtime, &offer, &home),
+            (Ok(runtime), Shared::Database(offer)) => databases::run(&job, &runtime, &offer, &home),
             (Err(error), _) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
         }
     };

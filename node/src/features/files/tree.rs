@@ -190,6 +190,10 @@ impl Tree {
         })
     }
 
+    pub(super) fn is_top(&self, directory: &Metadata) -> bool {
+        self.root.metadata().is_ok_and(|top| (top.dev(), top.ino()) == (directory.dev(), directory.ino()))
+    }
+
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let place = |tree: &Self| tree.root.metadata().ok().map(|file| (file.dev(), file.ino(), tree.owner));
         place(self) == place(other)
@@ -198,6 +202,10 @@ impl Tree {
     /// This and the following take names in the top directory, which may be reserved ones.
     pub(super) fn read_own(&self, name: &str) -> Option<File> {
         self.as_owner(|| open_file(&self.root, name.as_bytes())).ok()?
+    }
+
+    pub(super) fn about_own(&self, name: &str) -> Option<Metadata> {
+        self.as_owner(|| self.path.join(name).symlink_metadata()).ok()
     }
 
     /// An empty file, in place of any other.

@@ -9,6 +9,8 @@ pub mod if_holder;
 mod place;
 mod programs;
 
+pub(crate) use programs::stop_for_now;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

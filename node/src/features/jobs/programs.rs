@@ -100,6 +100,13 @@ impl Programs {
     }
 }
 
+/// The holder starts it again, like any job that has stopped.
+pub(crate) async fn stop_for_now(target: &JobTarget) {
+    let mut programs = Programs::default();
+    programs.add(target).await;
+    programs.stop().await;
+}
+
 pub(super) async fn are_running(units: &[String]) -> io::Result<bool> {
     Ok(is_any_running(&show(units).await?))
 }

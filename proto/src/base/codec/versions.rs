@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 13;
+const NEWEST: u8 = 14;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -310,6 +310,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 13, to: "Answer", name: "TokenUsed" },
     Added { version: 13, to: "Installation", name: "Bridged" },
     Added { version: 13, to: "RelayRoute", name: "network" },
+    Added { version: 14, to: "FilesKind", name: "Redis" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

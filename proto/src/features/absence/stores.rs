@@ -1,9 +1,10 @@
 //! The places in which a server's applications keep data, and whether the site covers them.
 
 use crate::features::database::spec::{DatabaseSpec, Engine, Installation, MYSQL_UNIT};
-use crate::features::files::spec::FilesSpec;
+use crate::features::jobs::spec::JobTarget;
 use crate::id::Name;
 use crate::site::Site;
+use crate::site::values::is_within;
 use alloc::{string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
@@ -24,23 +25,23 @@ pub enum Store {
 pub fn uncovered<'a>(stores: &'a [Store], site: &Site, server: &Name) -> Vec<&'a Store> {
     let mut databases: Vec<&DatabaseSpec> =
         site.databases.values().filter(|spec| spec.on.contains(server)).collect();
-    let is_copied = |path: &str| {
-        let is_below = |spec: &FilesSpec| {
-            path.strip_prefix(spec.path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        site.files.values().any(|spec| spec.on.contains(server) && is_below(spec))
-    };
+    let files = || site.files.values().filter(|spec| spec.on.contains(server));
+    let mut redis = Vec::from_iter(files().filter_map(|spec| site.redis_of(spec)));
     let is_uncovered = |store: &&Store| match store {
         // Each covers one, because containers are not told apart.
         Store::Database { product, unit } => {
             databases.extract_if(.., |spec| is_server_of(spec, product, unit.as_deref())).next().is_none()
         }
-        Store::Cache { .. } => true,
-        // A shared directory cannot copy an open database.
-        Store::Sqlite(path) => {
-            !site.files.values().any(|spec| spec.on.contains(server) && spec.path == *path)
+        Store::Cache { unit, .. } => {
+            let is_it = |target: &mut &JobTarget| match target {
+                JobTarget::Unit(named) => unit.as_ref() == Some(named),
+                JobTarget::Container(_) => unit.is_none(),
+            };
+            redis.extract_if(.., is_it).next().is_none()
         }
-        Store::Volume(path) => !is_copied(path),
+        // A shared directory cannot copy an open database.
+        Store::Sqlite(path) => !files().any(|spec| spec.path == *path),
+        Store::Volume(path) => !files().any(|spec| is_within(path, &spec.path)),
     };
     stores.iter().filter(is_uncovered).collect()
 }
@@ -69,7 +70,7 @@ fn without_suffix(unit: &str) -> &str {
 mod tests {
     use super::*;
     use crate::features::database::spec::Alone;
-    use crate::features::files::spec::FilesKind;
+    use crate::features::files::spec::{FilesKind, FilesSpec};
     use alloc::vec;
 
     #[test]

@@ -4,7 +4,6 @@ use crate::codec::versions::MeshVersion;
 use crate::codec::versions::is_default;
 use crate::features::database::spec::Engine;
 use crate::features::files::handover;
-use crate::features::files::spec::FilesKind;
 use crate::id::Name;
 use crate::limits::{
     BACKUP_EVERY_MS, BACKUP_GRACE_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX,
@@ -73,8 +72,7 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
     }
     for (name, spec) in all {
         let mut report_error = |key: &str, text| report_error(format!("backup.{name}.{key}"), text);
-        let (of, is_directory) =
-            (&spec.of, files.get(&spec.of).is_some_and(|files| files.kind == FilesKind::Directory));
+        let (of, is_directory) = (&spec.of, files.get(&spec.of).is_some_and(|files| !files.is_sqlite()));
         if !databases.contains_key(of) && !files.contains_key(of) {
             report_error(
                 "of",

@@ -1,7 +1,6 @@
 //! This server's directories and SQLite databases, for its reports and for the choice of a holder.
 
 use super::FilesSeen;
-use super::spec::FilesKind;
 use crate::id::Name;
 use crate::mesh::Context;
 use crate::report::Report;
@@ -48,8 +47,8 @@ impl OwnFiles {
     }
 }
 
-/// Whether a SQLite database of a server is not copied at all, so that its data may be of any age.
+/// Whether the SQLite or Redis data of a server is not copied at all, so that its data may be of any age.
 fn lacks_database(site: &Site, files: &BTreeMap<Name, FilesSeen>) -> bool {
-    let is_sqlite = |name| site.files.get(name).is_some_and(|spec| spec.kind != FilesKind::Directory);
-    files.iter().any(|(name, seen)| seen.files == 0 && seen.problem.is_some() && is_sqlite(name))
+    let is_database = |name| site.files.get(name).is_some_and(|spec| spec.writer().is_some());
+    files.iter().any(|(name, seen)| seen.files == 0 && seen.problem.is_some() && is_database(name))
 }

@@ -1,11 +1,12 @@
-//! The site's directories of files, such as uploads, and its SQLite databases.
+//! The site's directories of files, such as uploads, and the data of SQLite and Redis.
 
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::features::forwarding::Serve;
+use crate::features::jobs::spec::JobTarget;
 use crate::id::Name;
 use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX, SECTIONS_MAX_AT_FIRST};
 use crate::site::Site;
-use crate::site::values::is_plain_path;
+use crate::site::values::{is_plain_path, is_within};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 const SYSTEM_PATHS: &str = "/bin /boot /dev /etc /lib /lib64 /proc /run /sbin /sys /usr /var/lib/dpkg /var/lib/stead /var/lib/systemd \
     /var/lib/docker/containers /var/lib/docker/volumes/metadata.db /var/spool";
 
-/// One directory or SQLite database, which the named servers keep equal.
+/// One directory, SQLite database or Redis, which the named servers keep equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesSpec {
     pub on: Vec<Name>,
@@ -58,13 +59,27 @@ pub enum FilesKind {
     Directory,
     /// The holder of this endpoint writes to it. The first server in `on` has the database that is adopted.
     Sqlite { endpoint: Name },
+    /// The same for what Redis or Valkey saves in a directory. `service` is the job that runs it.
+    Redis { endpoint: Name, service: Name },
 }
 
 impl Site {
-    /// The SQLite databases that the holder of `endpoint` writes.
-    pub fn sqlite_of(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
+    /// The data of SQLite and Redis that the holder of `endpoint` writes.
+    pub fn files_written_by(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
         let is_of = move |spec: &FilesSpec| spec.writer() == Some(endpoint);
         self.files.iter().filter(move |(_, spec)| is_of(spec)).map(|(name, _)| name)
+    }
+
+    #[doc(hidden)]
+    pub fn sqlite_of(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
+        self.files_written_by(endpoint)
+    }
+
+    /// The unit or container that writes these files, if they are those of Redis.
+    #[must_use]
+    pub fn redis_of(&self, spec: &FilesSpec) -> Option<&JobTarget> {
+        let FilesKind::Redis { endpoint, service } = &spec.kind else { return None };
+        self.jobs_of(endpoint).find(|(name, _)| *name == service).map(|(_, target)| target)
     }
 }
 
@@ -72,14 +87,29 @@ impl FilesSpec {
     /// Its own path, or that of the directory in which the database is.
     #[must_use]
     pub fn directory(&self) -> &str {
-        if self.writer().is_some() { self.path.rsplit_once('/').unwrap_or_default().0 } else { &self.path }
+        if self.is_sqlite() { self.path.rsplit_once('/').unwrap_or_default().0 } else { &self.path }
+    }
+
+    #[must_use]
+    pub const fn is_sqlite(&self) -> bool {
+        matches!(self.kind, FilesKind::Sqlite { .. })
+    }
+
+    /// The key of site.toml that has the path.
+    #[must_use]
+    pub const fn path_key(&self) -> &'static str {
+        match self.kind {
+            FilesKind::Directory => "path",
+            FilesKind::Sqlite { .. } => "sqlite",
+            FilesKind::Redis { .. } => "redis",
+        }
     }
 
     /// The endpoint whose holder writes it; `None` for a directory.
     #[must_use]
     pub const fn writer(&self) -> Option<&Name> {
         match &self.kind {
-            FilesKind::Sqlite { endpoint } => Some(endpoint),
+            FilesKind::Sqlite { endpoint } | FilesKind::Redis { endpoint, .. } => Some(endpoint),
             FilesKind::Directory => None,
         }
     }
@@ -88,9 +118,6 @@ impl FilesSpec {
 /// Whether `root = true` is allowed for a directory. Home directories and hidden ones have keys and programs of root.
 #[must_use]
 pub fn may_belong_to_root(directory: &str) -> bool {
-    let is_within = |inner: &str, outer: &str| {
-        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
     let overlaps = |system| is_within(directory, system) || is_within(system, directory);
     directory.matches('/').count() > 1
         && !directory.contains("/.")
@@ -112,7 +139,12 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
         if distinct != spec.on.len() || !(2..=FILES_SERVERS_MAX).contains(&distinct) {
             report_error("on", format!("write 2 to {FILES_SERVERS_MAX} different servers"));
         }
-        if let FilesKind::Sqlite { endpoint } = &spec.kind {
+        if matches!(spec.kind, FilesKind::Redis { .. }) && site.redis_of(spec).is_none() {
+            report_error(
+                "service",
+                "write the name of the service of Redis, and give that run = \"holder\"".into(),
+            );
+        } else if let Some(endpoint) = spec.writer() {
             match endpoints
                 .get(endpoint)
                 .map(|endpoint| endpoint.forward.as_ref().map(|forward| forward.serve))
@@ -123,12 +155,12 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
                 ),
                 Some(Some(Serve::All)) => report_error(
                     "endpoint",
-                    format!("SQLite allows one writing server; give {endpoint} serve = \"one\""),
+                    format!("only one server may write to it; give {endpoint} serve = \"one\""),
                 ),
                 Some(Some(Serve::One) | None) => {}
             }
         }
-        let path_key = if spec.kind == FilesKind::Directory { "path" } else { "sqlite" };
+        let path_key = spec.path_key();
         if !is_plain_path(&spec.path) {
             report_error(path_key, "write an absolute path of letters, digits and - _ . @ +".into());
         }
@@ -142,9 +174,7 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
         let is_inside = |outer: &FilesSpec| {
             let rest = spec.path.strip_prefix(&outer.path).filter(|_| is_plain_path(&outer.path));
             // A directory skips the databases in it.
-            rest.is_some_and(|rest| {
-                rest.is_empty() || rest.starts_with('/') && spec.kind == FilesKind::Directory
-            })
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') && !spec.is_sqlite())
         };
         if let Some((other, _)) = all.iter().find(|(other, outer)| *other != name && is_inside(outer)) {
             report_error(path_key, format!("[files.{other}] covers this path; remove one of them"));

@@ -1,6 +1,5 @@
 //! Which servers share a directory, and operators' requests about it.
 
-use super::spec::FilesKind;
 use crate::command::Outcome;
 use crate::features::files::brake::FilesRequest;
 use crate::id::{Name, NodeId};
@@ -26,8 +25,7 @@ impl State {
     /// The recorded holder of the endpoint that writes to a SQLite database, and the log index of that record.
     #[must_use]
     pub fn files_holder(&self, name: &Name) -> Option<(NodeId, u64)> {
-        let FilesKind::Sqlite { endpoint } = &self.site.files.get(name)?.kind else { return None };
-        let plan = self.plans.get(endpoint)?;
+        let plan = self.plans.get(self.site.files.get(name)?.writer()?)?;
         Some((plan.seats.first()?.node, plan.index))
     }
 

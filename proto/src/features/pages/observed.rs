@@ -174,7 +174,7 @@ impl View<'_> {
     /// A request may write a session into the standby's copy of a SQLite database, unless the operator has chosen the pages.
     fn may_standby_get_pages(&self) -> bool {
         let site = &self.context.state.site;
-        site.pages.contains_key(self.name) || site.sqlite_of(self.name).next().is_none()
+        site.pages.contains_key(self.name) || site.files_written_by(self.name).next().is_none()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Validates `[release]`.
 
-use super::scope::{Scope, is_within};
+use super::scope::Scope;
 use super::spec::ReleaseSpec;
 use crate::limits::{RELEASE_NAMES_MAX, TEXT_BYTES_MAX};
 use crate::site::Site;
+use crate::site::values::is_within;
 use crate::site::values::{is_plain_path, is_word};
 use alloc::{collections::BTreeSet, format, string::String};
 

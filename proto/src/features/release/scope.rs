@@ -5,6 +5,7 @@
 
 use super::spec::ReleaseSpec;
 use crate::site::Site;
+use crate::site::values::is_within;
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 const UNITS: &str = "/etc/systemd/system";
@@ -36,7 +37,7 @@ impl Scope {
         }
         let mut data_directories = BTreeSet::new();
         for files in site.files.values() {
-            let (is_sqlite, directory) = (files.writer().is_some(), files.directory());
+            let (is_sqlite, directory) = (files.is_sqlite(), files.directory());
             data_directories.extend((!directory.is_empty()).then(|| directory.into()));
             ignored.insert(format!("{}{}", files.path, if is_sqlite { "*" } else { "" }));
         }
@@ -90,11 +91,6 @@ impl Scope {
             })
         })
     }
-}
-
-/// Also if both are the same.
-pub(super) fn is_within(path: &[u8], directory: impl AsRef<[u8]>) -> bool {
-    path.strip_prefix(directory.as_ref()).is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
 }
 
 /// The path itself, and the directories above it without `/`.

@@ -128,7 +128,7 @@ impl Mesh {
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));
         let longest = services.map(undecided).max().unwrap_or_default();
-        let sending = self.state.site.sqlite_of(endpoint).next().map_or(0, |_| HANDOVER_MAX.as_ms());
+        let sending = self.state.site.files_written_by(endpoint).next().map_or(0, |_| HANDOVER_MAX.as_ms());
         Span::from_ms(longest.saturating_add(sending + IDLE_MAX.as_ms()))
     }
 }

@@ -57,7 +57,8 @@ impl Mesh {
             self.state.files_servers(database).is_superset(&[self.me, to].into())
                 && !self.holds_mistake_in(database)
         };
-        let lacking: BTreeSet<Name> = self.state.site.sqlite_of(name).filter(can_be_sent).cloned().collect();
+        let lacking: BTreeSet<Name> =
+            self.state.site.files_written_by(name).filter(can_be_sent).cloned().collect();
         let may_begin = self.state.version >= SINCE
             && matches!(self.shutdown, Shutdown::NotBegun | Shutdown::HandingOver)
             && !lacking.is_empty()

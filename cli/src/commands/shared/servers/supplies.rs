@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::supplies::{find_files, install, missing_programs, package_of, place_secret};
-use stead_proto::features::files::spec::FilesKind;
+use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 
@@ -42,7 +42,7 @@ pub(crate) struct Supplies {
 
 /// The programs that the agent of this server runs for the site.
 pub(crate) fn programs_needed_on(site: &Site, server: &Name) -> Vec<&'static str> {
-    let is_sqlite = |name: &Name| site.files.get(name).is_some_and(|spec| spec.kind != FilesKind::Directory);
+    let is_sqlite = |name: &Name| site.files.get(name).is_some_and(FilesSpec::is_sqlite);
     let backups = || site.backups.values().filter(|backup| backup.servers.contains(server));
     let shares_sqlite = site.files.iter().any(|(name, spec)| is_sqlite(name) && spec.on.contains(server));
     let mut programs = vec![NFT];

@@ -1,4 +1,4 @@
-//! Earlier states of a SQLite database, where only root can change them. Each is named by the time at which it began.
+//! Earlier states of a database, where only root can change them. Each is named by the time at which it began.
 
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
@@ -13,19 +13,22 @@ use crate::base::replace;
 
 /// It takes at most one part in so many of the room that it shares with everything else.
 const SHARE: usize = 4;
-const NAME: &str = "%Y-%m-%dT%H%M%S%.3fZ.sqlite3";
+const NAME: &str = "%Y-%m-%dT%H%M%S%.3fZ";
 
-pub(super) struct History(pub(super) PathBuf);
+pub(super) struct History {
+    pub(super) directory: PathBuf,
+    pub(super) extension: &'static str,
+}
 
 impl History {
     /// The oldest first.
     pub(super) fn times(&self) -> Vec<u64> {
         let time = |entry: fs::DirEntry| {
-            let time = jiff::civil::DateTime::strptime(NAME, entry.file_name().to_str()?).ok()?;
+            let time = jiff::civil::DateTime::strptime(NAME, entry.path().file_stem()?.to_str()?).ok()?;
             u64::try_from(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_millisecond()).ok()
         };
         let mut times =
-            Vec::from_iter(fs::read_dir(&self.0).into_iter().flatten().flatten().filter_map(time));
+            Vec::from_iter(fs::read_dir(&self.directory).into_iter().flatten().flatten().filter_map(time));
         times.sort_unstable();
         times
     }
@@ -39,13 +42,13 @@ impl History {
         if self.path(since_unix_ms).exists() {
             return Ok(());
         }
-        fs::create_dir_all(&self.0)?;
-        ensure_room(&File::open(&self.0)?, snapshot.bytes)?;
+        fs::create_dir_all(&self.directory)?;
+        ensure_room(&File::open(&self.directory)?, snapshot.bytes)?;
         let mut file = &snapshot.file;
         file.rewind()?;
         replace::private_file(&self.path(since_unix_ms), file)?;
         let mut times = self.times();
-        let more = usize::try_from(free_bytes(&self.0).unwrap_or_default() / snapshot.bytes.max(1));
+        let more = usize::try_from(free_bytes(&self.directory).unwrap_or_default() / snapshot.bytes.max(1));
         let room = more.unwrap_or(usize::MAX).saturating_add(times.len()) / SHARE;
         while let Some(time) = surplus(&times, room, clock::unix_ms()) {
             fs::remove_file(self.path(time))?;
@@ -56,6 +59,6 @@ impl History {
 
     pub(super) fn path(&self, unix_ms: u64) -> PathBuf {
         let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-        self.0.join(time.unwrap_or_default().strftime(NAME).to_string())
+        self.directory.join(format!("{}.{}", time.unwrap_or_default().strftime(NAME), self.extension))
     }
 }

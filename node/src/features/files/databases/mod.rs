@@ -1,11 +1,13 @@
-//! The thread of one SQLite database: look at it, ask the peers for their versions, publish or take a snapshot.
+//! The thread of one database of SQLite or Redis: look at it, ask the peers for their versions, publish or take a snapshot.
 //!
 //! `stead_proto::features::files::sqlite` decides.
 
 mod copy;
 mod database;
 mod history;
+mod redis;
 mod snapshot;
+mod sqlite;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +28,7 @@ use super::job::{Job, PATIENCE, silence_text};
 use super::messages::{Answer, Question};
 use crate::base::clock;
 use copy::LocalCopy;
+pub(super) use database::archive_script;
 use database::{Beside, Database};
 use snapshot::Snapshot;
 
@@ -40,12 +43,6 @@ const FETCH_GRACE: Duration = Duration::from_secs(30);
 
 /// How often the time of a snapshot that is still the latest is renewed.
 const TOUCH_EVERY: Duration = Duration::from_secs(60);
-
-/// Gets the path of a database, and prints its snapshot as a tar archive with the database's name. A backup of an outdated snapshot
-/// would pass for a current one.
-pub(super) const ARCHIVE: &str = r#"name=${0##*/}
-[ -z "$(find "${0%/*}/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
-tar --create --directory "${0%/*}" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
 
 /// What the peers are told.
 #[derive(Default)]
@@ -134,11 +131,11 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             begun.unwrap_or_else(|| Sending::new(handover, clock::now()))
         });
         // A deployment may have replaced the directory.
-        let opened = Database::open(&job.spec).map(|database| match copy.take() {
-            Some(copy) if copy.database.tree.is_same(&database.tree) => copy,
+        let opened = Database::open(&job.context.state().site, &job.spec).map(|database| match copy.take() {
+            Some(copy) if copy.database.is_same(&database) => copy,
             Some(_) | None => LocalCopy::open(database, home.into()),
         });
-        let round = opened.map_err(|why| format!("the directory of {path} {why}")).and_then(|mut opened| {
+        let round = opened.map_err(|why| format!("{} {why}", job.spec.directory())).and_then(|mut opened| {
             let seen = copying
                 .round(&mut opened)
                 .map_err(|error| format!("{path}: {}", crate::base::disk::explain(&error)))?;
@@ -376,7 +373,8 @@ impl Copying<'_> {
                 "writes to {name} without holding the endpoint. These changes will be set aside. Run jobs that write only on the holder"
             ))
         } else if copy.own.is_none() && is_old(None) {
-            Some(format!("has no copy of {name}: {} must exist on the first server in `on`", spec.path))
+            let what = if spec.is_sqlite() { "" } else { "data of Redis in " };
+            Some(format!("has no copy of {name}: {what}{} must exist on the first server in `on`", spec.path))
         } else {
             None
         };
@@ -392,26 +390,5 @@ impl Copying<'_> {
             answer: self.brake.now.answer,
             ..FilesSeen::default()
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_outdated_snapshot_is_not_backed_up() {
-        let directory = tempfile::tempdir().unwrap();
-        let snapshot = std::fs::File::create(directory.path().join(".stead-shop.db.snapshot")).unwrap();
-        let archive = || {
-            std::process::Command::new("sh")
-                .args(["-c", ARCHIVE])
-                .arg(directory.path().join("shop.db"))
-                .output()
-                .unwrap()
-        };
-        assert!(archive().status.success());
-        snapshot.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
-        assert!(!archive().status.success());
     }
 }

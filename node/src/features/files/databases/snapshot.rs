@@ -26,6 +26,15 @@ pub(super) struct Snapshot {
     pub(super) hashes: Vec<Hash>,
 }
 
+/// The result of a look at the application's data.
+#[derive(Debug)]
+pub(super) enum Look {
+    Missing,
+    /// Nobody has written since the last copy.
+    Unchanged,
+    Copied(Snapshot),
+}
+
 impl Snapshot {
     pub(super) fn of(file: File) -> io::Result<Self> {
         let mut snapshot = Self { bytes: checked(file.metadata()?.len())?, file, hashes: Vec::new() };

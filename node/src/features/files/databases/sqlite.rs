@@ -1,4 +1,4 @@
-//! The application's database and the files beside it, by SQLite's own `sqlite3` with the rights of the directory's owner.
+//! Reads and replaces a SQLite database, by SQLite's own `sqlite3` with the rights of the directory's owner.
 //!
 //! **Invariant.** The database is read and replaced only in transactions of SQLite's backup interface, so the
 //! application may keep it open. No session stays open: the last one to close folds the `-wal` file back, and only then may
@@ -6,21 +6,19 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 
+use stead_proto::features::files::FilePath;
 use stead_proto::features::files::brake::Contents;
-use stead_proto::features::files::spec::FilesSpec;
-use stead_proto::features::files::{FilePath, RESERVED};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use super::snapshot::{Snapshot, checked};
+use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
 use crate::features::database::Session;
-use crate::features::files::tree::{Tree, Unusable};
+use crate::features::files::tree::Tree;
 
 /// For copying the largest database on a slow disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(300);
@@ -31,10 +29,10 @@ const TABLES: &str =
     "select name from sqlite_master where type = 'table' and rootpage > 0 and name not glob 'sqlite_*'
   and name not glob '*[^A-Za-z0-9_ .-]*' limit 10000";
 
-pub(super) struct Database {
-    pub(super) tree: Tree,
+pub(super) struct Sqlite {
+    tree: Arc<Tree>,
     directory: String,
-    pub(super) name: String,
+    name: String,
     /// As it was before the last copy. `None` if it must be copied again.
     copied: Option<Written>,
 }
@@ -47,16 +45,6 @@ struct Written {
     log: Option<Stamp>,
     /// A commit is in the log some time before it is visible.
     log_index: Vec<u8>,
-}
-
-/// The files that stead keeps beside a database.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Beside {
-    /// What the peers get.
-    Snapshot,
-    /// A newer one, of changes that are not published.
-    Changed,
-    Fetched,
 }
 
 /// How much of a snapshot is examined.
@@ -73,25 +61,9 @@ pub(super) struct Connection<'a> {
     session: Option<Session>,
 }
 
-impl Database {
-    /// The error completes a sentence that begins with the path of the directory.
-    pub(super) fn open(spec: &FilesSpec) -> Result<Self, Unusable> {
-        let (directory, name) = spec.path.rsplit_once('/').unwrap_or_default();
-        Ok(Self {
-            tree: Tree::open(Path::new(directory), spec.intake)?,
-            directory: directory.into(),
-            name: name.into(),
-            copied: None,
-        })
-    }
-
-    pub(super) fn beside(&self, which: Beside) -> String {
-        let ending = match which {
-            Beside::Snapshot => "snapshot",
-            Beside::Changed => "changed",
-            Beside::Fetched => "fetched",
-        };
-        format!("{RESERVED}{}.{ending}", self.name)
+impl Sqlite {
+    pub(super) fn new(tree: Arc<Tree>, directory: &str, name: &str) -> Self {
+        Self { tree, directory: directory.into(), name: name.into(), copied: None }
     }
 
     /// `None` if it is missing or empty.
@@ -100,46 +72,35 @@ impl Database {
         Ok(self.tree.read(&path)?.filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)))
     }
 
-    /// Its inode, and its time of birth in Unix nanoseconds if the file system has that.
-    pub(super) fn identity(&self) -> Option<(u64, u64)> {
-        let found = self.file().ok()??.metadata().ok()?;
-        let born = found
-            .created()
-            .ok()
-            .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok());
-        Some((found.ino(), born.unwrap_or_default()))
-    }
-
-    /// Copies the database to [`Beside::Changed`], unless nobody has written since the last copy.
-    pub(super) fn copy_if_written(&mut self, runtime: &Runtime, file: &File) -> io::Result<Option<Snapshot>> {
-        let (written, target) = (self.written(file)?, self.beside(Beside::Changed));
+    /// Copies the database to `target`, unless nobody has written since the last copy.
+    pub(super) fn look(&mut self, runtime: &Runtime, target: &str) -> io::Result<Look> {
+        let Some(file) = &self.file()? else {
+            self.copied = None;
+            return Ok(Look::Missing);
+        };
+        let written = self.written(file)?;
         if self.copied.as_ref() == Some(&written) {
-            return Ok(None);
+            return Ok(Look::Unchanged);
         }
         let now = clock::unix_ms();
         let is_settled = written.file.is_settled(now) && written.log.is_none_or(|log| log.is_settled(now));
         self.copied = None;
         ensure_room(file, checked(file.metadata()?.len())?)?;
-        let copy = self.tree.create(&target)?;
+        let copy = self.tree.create(target)?;
         // Without a transaction, each commit of the application would make the copy begin again. The pragma begins it
         // without reading the schema, which a newer SQLite may have written.
         self.connect(runtime)?
             .query(&format!("begin; pragma schema_version;\n.backup --async {target}\ncommit"))?;
         let copy = Snapshot::of(copy)?;
         self.copied = Some(written).filter(|_| is_settled);
-        Ok(Some(copy))
-    }
-
-    /// Has the next look copy the database.
-    pub(super) fn forget(&mut self) {
-        self.copied = None;
+        Ok(Look::Copied(copy))
     }
 
     /// What this `sqlite3` cannot read, such as an index with a collation of the application, is left out.
-    pub(super) fn examine(&self, runtime: &Runtime, which: Beside, depth: Depth) -> io::Result<Contents> {
+    pub(super) fn examine(&self, runtime: &Runtime, snapshot: &str, depth: Depth) -> io::Result<Contents> {
         let mut contents = Contents::default();
         let mut ask = |sql: &str| {
-            let file = format!("file:{}?immutable=1", self.beside(which));
+            let file = format!("file:{snapshot}?immutable=1");
             match self.start(runtime, &file)?.query(sql) {
                 Err(error) if error.kind() == io::ErrorKind::Other => {
                     contents.is_damaged |= error.to_string().contains("disk image is malformed");
@@ -174,9 +135,9 @@ impl Database {
     }
 
     /// Replaces the content with that of a file beside it.
-    pub(super) fn replace(&mut self, runtime: &Runtime, with: Beside) -> io::Result<()> {
+    pub(super) fn replace(&mut self, runtime: &Runtime, with: &str) -> io::Result<()> {
         self.copied = None;
-        self.connect(runtime)?.query(&format!(".restore {}\nselect 1", self.beside(with))).map(drop)
+        self.connect(runtime)?.query(&format!(".restore {with}\nselect 1")).map(drop)
     }
 
     fn written(&self, file: &File) -> io::Result<Written> {

@@ -1,4 +1,4 @@
-//! This server's copy of a SQLite database: its changes, its snapshot, and the taking of a peer's.
+//! This server's copy of a database: its changes, its snapshot, and the taking of a peer's.
 //!
 //! **Invariant.** Changes that a snapshot lacks are on the disk under another name before it replaces them.
 
@@ -12,9 +12,10 @@ use stead_proto::features::files::brake::{Contents, FileIdentity, FilesAnswer};
 use stead_proto::features::files::sqlite::{Live, Origin, Version};
 use tokio::runtime::Runtime;
 
-use super::database::{Beside, Database, Depth};
+use super::database::{Beside, Database, Engine};
 use super::history::History;
-use super::snapshot::{Hash, Snapshot};
+use super::snapshot::{Hash, Look, Snapshot};
+use super::sqlite::Depth;
 use crate::base::replace;
 
 const VERSIONS: &str = "versions.json";
@@ -72,14 +73,13 @@ impl LocalCopy {
 
     /// Brings [`Self::live`] up to date.
     pub(super) fn look(&mut self, runtime: &Runtime) -> io::Result<()> {
-        let Some(file) = self.database.file()? else {
-            self.database.forget();
-            self.set_changed(None);
-            self.live = Live::Missing;
-            return Ok(());
-        };
-        if let Some(copy) = self.database.copy_if_written(runtime, &file)? {
-            self.set_changed(Some(copy));
+        match self.database.look(runtime)? {
+            Look::Missing => {
+                self.set_changed(None);
+                self.live = Live::Missing;
+            }
+            Look::Unchanged => {}
+            Look::Copied(copy) => self.set_changed(Some(copy)),
         }
         Ok(())
     }
@@ -89,6 +89,9 @@ impl LocalCopy {
         if self.own.is_none() || self.changed.is_none() {
             return Ok(false);
         }
+        // A queue or a cache may shrink to nothing, but only a Redis that has started empty begins a new log.
+        let Engine::Sqlite(sqlite) = &self.database.engine else { return Ok(file == FileIdentity::Replaced) };
+        let examine = |which, depth| sqlite.examine(runtime, &self.database.beside(which), depth);
         let begun = Instant::now();
         let depth = if file == FileIdentity::Replaced || begun >= self.next_check {
             Depth::Integrity
@@ -98,7 +101,7 @@ impl LocalCopy {
         let (own, changed) = &mut self.contents;
         let changed = match changed {
             Some(known) => known,
-            None => changed.insert(self.database.examine(runtime, Beside::Changed, depth)?),
+            None => changed.insert(examine(Beside::Changed, depth)?),
         };
         if depth == Depth::Integrity {
             self.next_check = Instant::now() + begun.elapsed() * PAUSE_PER_CHECK;
@@ -108,7 +111,7 @@ impl LocalCopy {
             Some(known) if known.is_damaged || !changed.is_damaged => known,
             Some(_) | None => {
                 let depth = if changed.is_damaged { Depth::Integrity } else { Depth::Rows };
-                own.insert(self.database.examine(runtime, Beside::Snapshot, depth)?)
+                own.insert(examine(Beside::Snapshot, depth)?)
             }
         };
         let is_suspect = changed.is_suspect(own, file);
@@ -138,7 +141,8 @@ impl LocalCopy {
 
     /// Makes the application's file from the own snapshot, unless the application has made one meanwhile.
     pub(super) fn recover(&mut self, runtime: &Runtime) -> io::Result<()> {
-        if self.database.file()?.is_none() {
+        self.look(runtime)?;
+        if self.live == Live::Missing {
             self.database.replace(runtime, Beside::Snapshot)?;
         }
         self.look(runtime)
@@ -244,7 +248,8 @@ impl LocalCopy {
     }
 
     fn history(&self) -> History {
-        History(self.home.join("history"))
+        let extension = if matches!(self.database.engine, Engine::Sqlite(_)) { "sqlite3" } else { "tar" };
+        History { directory: self.home.join("history"), extension }
     }
 
     /// The file has the versions of the old and the new snapshot, so that a crash leaves one that fits.

@@ -1,0 +1,157 @@
+//! The application's database, of either kind, and the files that stead keeps beside it.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use stead_proto::features::files::RESERVED;
+use stead_proto::features::files::spec::FilesSpec;
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::site::Site;
+use tokio::runtime::Runtime;
+
+use super::redis::{self, Redis};
+use super::snapshot::Look;
+use super::sqlite::{Connection, Sqlite};
+use crate::features::files::tree::{Tree, Unusable};
+
+/// A backup of an outdated snapshot would pass for a current one.
+const CHECK_SNAPSHOT: &str = r#"
+[ -z "$(find "$directory/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
+"#;
+
+pub(super) struct Database {
+    pub(super) tree: Arc<Tree>,
+    /// The files beside it are named after this.
+    pub(super) name: String,
+    pub(super) engine: Engine,
+}
+
+pub(super) enum Engine {
+    Sqlite(Sqlite),
+    Redis(Redis),
+}
+
+/// The files that stead keeps beside a database.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Beside {
+    /// What the peers get.
+    Snapshot,
+    /// A newer one, of changes that are not published.
+    Changed,
+    Fetched,
+}
+
+impl Database {
+    /// The error completes a sentence that begins with the path of the directory.
+    pub(super) fn open(site: &Site, spec: &FilesSpec) -> Result<Self, Unusable> {
+        let tree = Arc::new(Tree::open(Path::new(spec.directory()), spec.intake)?);
+        let (name, engine) = if spec.is_sqlite() {
+            let name = spec.path.rsplit('/').next().unwrap_or_default();
+            (name, Engine::Sqlite(Sqlite::new(tree.clone(), spec.directory(), name)))
+        } else {
+            (redis::NAME, Engine::Redis(Redis::new(tree.clone(), site.redis_of(spec).cloned())))
+        };
+        Ok(Self { tree, name: name.into(), engine })
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.tree.is_same(&other.tree) && self.job() == other.job()
+    }
+
+    pub(super) fn beside(&self, which: Beside) -> String {
+        let ending = match which {
+            Beside::Snapshot => "snapshot",
+            Beside::Changed => "changed",
+            Beside::Fetched => "fetched",
+        };
+        format!("{RESERVED}{}.{ending}", self.name)
+    }
+
+    /// What tells it from another database in its place: an inode, and its time of birth in Unix nanoseconds if the file system has that.
+    pub(super) fn identity(&self) -> Option<(u64, u64)> {
+        let found = match &self.engine {
+            Engine::Sqlite(sqlite) => sqlite.file().ok()??.metadata().ok()?,
+            Engine::Redis(_) => self.tree.about_own(redis::LOG_DIRECTORY)?,
+        };
+        let born = found
+            .created()
+            .ok()
+            .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok());
+        Some((found.ino(), born.unwrap_or_default()))
+    }
+
+    /// A copy goes to [`Beside::Changed`].
+    pub(super) fn look(&mut self, runtime: &Runtime) -> io::Result<Look> {
+        let target = self.beside(Beside::Changed);
+        match &mut self.engine {
+            Engine::Sqlite(sqlite) => sqlite.look(runtime, &target),
+            Engine::Redis(redis) => redis.look(&target),
+        }
+    }
+
+    /// Keeps the application from writing: with SQLite until the result is dropped, and with Redis until that is started again.
+    pub(super) fn lock<'a>(&self, runtime: &'a Runtime) -> io::Result<Option<Connection<'a>>> {
+        match &self.engine {
+            Engine::Sqlite(sqlite) => sqlite.lock(runtime).map(Some),
+            Engine::Redis(redis) => redis.stop(runtime).map(|()| None),
+        }
+    }
+
+    /// Replaces the content with that of a file beside it.
+    pub(super) fn replace(&mut self, runtime: &Runtime, with: Beside) -> io::Result<()> {
+        let with = self.beside(with);
+        match &mut self.engine {
+            Engine::Sqlite(sqlite) => sqlite.replace(runtime, &with),
+            Engine::Redis(redis) => redis.replace(runtime, &with),
+        }
+    }
+
+    const fn job(&self) -> Option<&JobTarget> {
+        match &self.engine {
+            Engine::Sqlite(_) => None,
+            Engine::Redis(redis) => redis.job.as_ref(),
+        }
+    }
+}
+
+/// A script that gets the section's path, and prints its snapshot as a tar archive with the application's names.
+pub(in crate::features::files) fn archive_script(spec: &FilesSpec) -> String {
+    if spec.is_sqlite() {
+        let archive =
+            r#"tar --create --directory "$directory" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
+        ["directory=${0%/*} name=${0##*/}", CHECK_SNAPSHOT, archive].concat()
+    } else {
+        ["directory=$0 name=", redis::NAME, CHECK_SNAPSHOT, r#"cat "$directory/.stead-$name.snapshot""#]
+            .concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, SystemTime};
+    use stead_proto::features::files::spec::{FilesKind, Intake};
+
+    #[test]
+    fn an_outdated_snapshot_is_not_backed_up() {
+        let (directory, www) = (tempfile::tempdir().unwrap(), || "www".parse().unwrap());
+        for (kind, name, path) in [
+            (FilesKind::Sqlite { endpoint: www() }, "shop.db", directory.path().join("shop.db")),
+            (FilesKind::Redis { endpoint: www(), service: www() }, "redis", directory.path().into()),
+        ] {
+            let snapshot =
+                std::fs::File::create(directory.path().join(format!(".stead-{name}.snapshot"))).unwrap();
+            let path = path.display().to_string();
+            let spec = FilesSpec { on: Vec::new(), path, every_ms: 5_000, kind, intake: Intake::default() };
+            let script = archive_script(&spec);
+            let archive =
+                || std::process::Command::new("sh").args(["-c", &script, &spec.path]).output().unwrap();
+            assert!(archive().status.success());
+            snapshot.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
+            assert!(!archive().status.success());
+        }
+    }
+}
