@@ -30,6 +30,7 @@ mod peers;
 mod records_file;
 pub mod simulated;
 mod start;
+mod start_features;
 mod start_kernel;
 mod stored;
 

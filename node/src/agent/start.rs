@@ -36,13 +36,14 @@ use super::own_node::{OwnNode, Replicated};
 use super::peers::recovery_notifier::RecoveryNotifier;
 use super::peers::state_sync::accepted_keys;
 use super::peers::{isolation_firewall, peer_addresses, rpc, state_sync};
+use super::start_features::{self, Server};
 use super::start_kernel::{self, Kernel, gate_level};
 use super::stored::history::HistoryFile;
 use super::stored::machine::META_DEADLINE;
 use super::{Reload, host_shutdown};
 use crate::base::clock::MachineClock;
 use crate::base::config::Config;
-use crate::features::{self, Calls, Context, Links, Reads, Server};
+use crate::features::{self, Calls, Context, Links, Reads};
 use crate::service::Services;
 use crate::transport::{Directory, Transport};
 use crate::{log_events, metrics};
@@ -272,7 +273,7 @@ impl Starting<'_> {
             release: rpc::bulk_calls(transport.clone(), rpc::RELEASE),
         };
         let server = Server { config, identity: &node.identity, transport, instance: &node.instance, calls };
-        features::start(&context, server, &self.links, reads, tasks);
+        start_features::start(&context, server, &self.links, reads, tasks);
     }
 
     /// Starts what answers root and a collector of metrics on this machine, and keeps the history for reports.

@@ -44,11 +44,7 @@ pub mod status_page;
 
 #[cfg(target_os = "linux")]
 mod links;
-#[cfg(target_os = "linux")]
-mod start;
 
 pub(crate) use context::{Ask, Context, blocking};
 #[cfg(target_os = "linux")]
 pub(crate) use links::{Calls, Links, Reads};
-#[cfg(target_os = "linux")]
-pub(crate) use start::{Server, start};

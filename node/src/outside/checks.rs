@@ -1,20 +1,17 @@
 //! The checks that an agent runs.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
 use stead_proto::features::access::{AccessCheck, AccessResult};
-use stead_proto::health::Probed;
-use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, Question};
-use stead_proto::service::StatusRange;
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult};
 use stead_proto::sign::SecretKey;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{CHECK_TIMEOUT, certificate, delegated, ssh_login};
-use crate::service::{dial, http};
+use super::{CHECK_TIMEOUT, delegated, ssh_login};
+use crate::service::dial;
 
 /// Runs one external check.
 pub async fn run_check(check: ExternalCheck) -> ExternalCheckResult {
@@ -56,36 +53,5 @@ pub async fn check_access(check: AccessCheck, key: &SecretKey) -> AccessResult {
                 join_all(Vec::from_iter(all.map(connect))).await.into_iter().flatten().collect();
             AccessResult::Ports { node, open: open.into_iter().collect() }
         }
-    }
-}
-
-pub(super) async fn front(at: SocketAddr, question: &Question) -> Front {
-    let seen = match question {
-        Question::Page { path, host, expect } => match dial::connect(at, None).await {
-            Ok(stream) => Ok(page(stream, path, host.as_deref(), *expect).await),
-            Err(error) => Err(error),
-        },
-        Question::Certificate { name } => match dial::connect(at, None).await {
-            Ok(stream) => Ok(certificate::of(stream, name).await),
-            Err(error) => Err(error),
-        },
-        Question::Open => dial::connect_half_open(at, None).await.map(|()| Front::AsExpected),
-    };
-    let is_closed = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
-    seen.unwrap_or_else(|error| if is_closed(error) { Front::Closed } else { Front::Nothing })
-}
-
-/// An incomplete status line is inconclusive.
-async fn page(stream: TcpStream, path: &str, host: Option<&str>, expect: StatusRange) -> Front {
-    let Ok(answer) = http::status_line(stream, &http::request(path, host)).await else {
-        return Front::Nothing;
-    };
-    if !answer.contains(&b'\n') {
-        return Front::Nothing;
-    }
-    match http::evaluate(&answer, expect) {
-        Probed::Ok => Front::AsExpected,
-        Probed::Bad(what) => Front::Other(what),
-        Probed::Refused | Probed::Timeout => Front::Nothing,
     }
 }

@@ -86,7 +86,7 @@ async fn run(check: Check) -> Seen {
             let (shown, at) = super::ssh_server(&at, known).await;
             Seen::Ssh(shown, at)
         }
-        Check::Front(at, question) => timeout(CHECK_TIMEOUT, super::checks::front(at, &question))
+        Check::Front(at, question) => timeout(CHECK_TIMEOUT, super::front::visit(at, &question))
             .await
             .map_or(Seen::Nothing, Seen::Front),
     }

@@ -11,6 +11,8 @@ mod certificate;
 mod checks;
 #[cfg(target_os = "linux")]
 mod delegated;
+#[cfg(target_os = "linux")]
+mod front;
 mod ssh;
 mod ssh_login;
 mod ssh_packet;

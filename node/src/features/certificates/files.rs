@@ -1,7 +1,7 @@
 //! The files that the application reads, and the agent's notes about them.
 //!
 //! ```text
-//! fullchain.pem, privkey.pem, combined.pem ─▶ .current/…        .current ─▶ .a or .b
+//! fullchain.pem, privkey.pem, and so on    ─▶ .current/…        .current ─▶ .a or .b
 //! ```
 //!
 //! **Invariant.** Key and chain match at every moment, also after a power cut: one rename switches all files.
@@ -29,6 +29,10 @@ const CHAIN: &str = "fullchain.pem";
 const KEY: &str = "privkey.pem";
 /// Both in one file, for HAProxy.
 const COMBINED: &str = "combined.pem";
+/// The two parts of the chain, so that the directory can stand in for one of certbot.
+const LEAF: &str = "cert.pem";
+const ISSUERS: &str = "chain.pem";
+const END_OF_LEAF: &str = "-----END CERTIFICATE-----";
 const CURRENT: &str = ".current";
 
 /// A chain and the key that belongs to it.
@@ -96,13 +100,22 @@ impl Directory {
         crate::base::disk::ensure_own_parents(&directory)?;
         make_dir(&directory)?;
         let combined = Zeroizing::new(format!("{}\n{}", pair.chain_pem.trim_end(), *pair.key_pem));
-        for (file, text) in [(CHAIN, &pair.chain_pem), (KEY, &*pair.key_pem), (COMBINED, &*combined)] {
+        let (leaf, issuers) = pair.chain_pem.split_once(END_OF_LEAF).unwrap_or_default();
+        let leaf = format!("{leaf}{END_OF_LEAF}\n");
+        let files: [(&str, &str); 5] = [
+            (CHAIN, &pair.chain_pem),
+            (KEY, &pair.key_pem),
+            (COMBINED, &combined),
+            (LEAF, &leaf),
+            (ISSUERS, issuers.trim_start()),
+        ];
+        for (file, text) in files {
             write(&directory.join(file), text.as_bytes(), group)?;
         }
         replace::link(&self.path.join(CURRENT), next)?;
-        [CHAIN, KEY, COMBINED]
+        files
             .iter()
-            .try_for_each(|file| replace::link(&self.path.join(file), &Path::new(CURRENT).join(file)))
+            .try_for_each(|(file, _)| replace::link(&self.path.join(file), &Path::new(CURRENT).join(file)))
     }
 }
 

@@ -1,9 +1,9 @@
-//! The threads of each certificate, and what they share.
+//! What the threads of one certificate share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::certificates::renewal::Rank;
@@ -17,7 +17,6 @@ use tokio::sync::{broadcast, watch};
 
 use super::error::Error;
 use super::order::Customer;
-use super::{renewer, revoker};
 use crate::dns::{Challenge, Failure, TextChange};
 use crate::features::Context;
 use crate::holding::TlsKeys;
@@ -25,7 +24,7 @@ use crate::holding::TlsKeys;
 /// Beside the node's key for the files of the application, and in the data directory for the agent's own.
 pub(super) const DIRECTORY: &str = "certificates";
 /// How often the threads look for work.
-const TICK: Duration = Duration::from_secs(1);
+pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// The queue of unverified claims. It may lose some, because nodes repeat them.
 #[derive(Clone, Debug)]
@@ -46,41 +45,6 @@ pub(super) struct Job {
     pub(super) revocation_error: watch::Sender<Option<String>>,
 }
 
-/// Keeps the threads of each certificate running.
-pub(crate) async fn run(context: Context, claims: Claims, keys: TlsKeys) {
-    let mut states = context.states.clone();
-    let isolated = watch::Sender::new(BTreeSet::new());
-    let mut threads: BTreeMap<Name, JoinHandle<()>> = BTreeMap::new();
-    loop {
-        let state = states.borrow_and_update().clone();
-        isolated.send_modify(|all| all.extend(state.isolations.keys()));
-        threads.retain(|_, thread| !thread.is_finished());
-        for (name, spec) in &state.site.certificates {
-            if threads.contains_key(name) || Rank::of(&state, context.me).is_none() {
-                continue;
-            }
-            let job = Job {
-                context: context.clone(),
-                claims: claims.clone(),
-                keys: keys.clone(),
-                name: name.clone(),
-                spec: spec.clone(),
-                runtime: Handle::current(),
-                isolated: isolated.subscribe(),
-                revocation_error: watch::Sender::default(),
-            };
-            match thread::Builder::new().name("stead-renewer".into()).spawn(move || job.run()) {
-                Ok(thread) => drop(threads.insert(name.clone(), thread)),
-                Err(error) => tracing::warn!(certificate = %name, %error, "cannot start a thread"),
-            }
-        }
-        tokio::select! {
-            changed = states.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(TICK), if !state.site.certificates.is_empty() => {}
-        }
-    }
-}
-
 impl Default for Claims {
     fn default() -> Self {
         Self(broadcast::Sender::new(NODES_MAX * CERTIFICATES_MAX))
@@ -97,27 +61,6 @@ impl Claims {
 }
 
 impl Job {
-    /// If one thread ends, the other does too, and both are started again.
-    fn run(&self) {
-        let mut revoker = revoker::Revoker::new(self);
-        thread::scope(|scope| {
-            let (_running, ended) = std::sync::mpsc::sync_channel::<()>(0);
-            let revoking =
-                thread::Builder::new().name("stead-revoker".into()).spawn_scoped(scope, move || {
-                    while ended.recv_timeout(TICK) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-                        revoker.step();
-                    }
-                });
-            let mut renewer = renewer::Renewer::new(self);
-            while revoking.as_ref().is_ok_and(|thread| !thread.is_finished()) && self.pause(TICK).is_ok() {
-                renewer.step();
-            }
-        });
-        if !self.state().site.certificates.contains_key(&self.name) {
-            self.keys.remove(&self.name);
-        }
-    }
-
     pub(super) fn state(&self) -> Arc<State> {
         self.context.state()
     }

@@ -20,12 +20,14 @@ mod revoker;
 #[cfg(test)]
 mod tests;
 #[cfg(target_os = "linux")]
+mod threads;
+#[cfg(target_os = "linux")]
 mod token;
 pub mod trial;
 mod x509;
 
 #[cfg(target_os = "linux")]
-pub(crate) use job::{Claims, run};
-#[cfg(target_os = "linux")]
 pub(crate) use token::TokenUses;
 pub use x509::Leaf;
+#[cfg(target_os = "linux")]
+pub(crate) use {job::Claims, threads::run};

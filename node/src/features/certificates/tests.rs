@@ -1,28 +1,36 @@
 //! Renewer and revoker against a scripted CA, for what `pebble` cannot do: rate limits, lost replies, renewal
 //! information, and a clock that tests move. Its orders need no challenge.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::{Mutex, MutexGuard};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
 
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use serde_json::{Value, json};
 use stead_proto::dns::Dns;
 use stead_proto::features::certificates::renewal::{DAY_S, Period};
-use stead_proto::features::certificates::seen::{CertificateSeen, Condition};
+use stead_proto::features::certificates::seen::{CertificateClaim, CertificateSeen, Condition};
+use stead_proto::features::certificates::spec::CertificateSpec;
 use stead_proto::genesis::Genesis;
-use stead_proto::id::PublicKey;
+use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::site::{Reload, Site};
-use tokio::sync::mpsc;
+use stead_proto::state::State;
+use tokio::sync::{mpsc, watch};
 
 use super::files::Pair;
+use super::job::{Claims, Job};
 use super::renewer::Renewer;
 use super::revoker::Revoker;
-use super::*;
+use super::{account, x509};
+use crate::features::Context;
+use crate::holding::TlsKeys;
 
 const HOST: &str = "www.example.org";
 const CLUSTER: ClusterId = ClusterId([7; 32]);

@@ -1,13 +1,13 @@
-//! Starts the features in an agent.
+//! Starts the features.
 
 use tokio::task::JoinSet;
 
-use super::{
+use crate::base::config::Config;
+use crate::base::identity::Identity;
+use crate::features::{
     Calls, Context, Links, Reads, absence, access, backup, certificates, configuration, database, files,
     firewall, integrity, jobs, locks, notify, rebuild, release, secret_files, status_page,
 };
-use crate::base::config::Config;
-use crate::base::identity::Identity;
 use crate::transport::Transport;
 
 /// What only some features need, and a simulated agent lacks.
