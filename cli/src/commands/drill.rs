@@ -26,6 +26,7 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
 use stead_proto::report::serves;
+use stead_proto::roster::Member;
 use stead_proto::site::Driver;
 use stead_proto::state::State;
 
@@ -242,9 +243,11 @@ async fn step(
 async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, within: Duration) -> bool {
     let is_served = |agreement: &Agreement<'_>| {
         let holding = agreement.holding(endpoint);
-        let spec = agreement.state().and_then(|state| state.site.endpoints.get(endpoint));
-        let has_started =
-            spec.zip(agreement.recent_report_of(node)).is_some_and(|(spec, report)| serves(report, spec));
+        let Some(site) = agreement.state().map(|state| &state.site) else { return false };
+        // A cold standby counts as healthy until it holds the endpoint.
+        let has_started = site.endpoints.get(endpoint).zip(agreement.recent_report_of(node)).is_some_and(
+            |(spec, report)| serves(report, spec) && (report.holds(endpoint) || !site.is_cold(spec)),
+        );
         holding.agreed
             && holding.serving == [node].into()
             && has_started
@@ -264,16 +267,23 @@ async fn are_protected_on(session: &Session, databases: &[String], primary: &str
     databases.is_empty() || until_within(session, PROTECTED_WITHIN, &what, are_there).await
 }
 
-/// The databases that move with the endpoint between these servers.
-fn following(state: &State, endpoint: &Name, from: NodeId, to: NodeId) -> Vec<String> {
-    let follows = |name: &Name| {
-        state.site.databases.get(name).is_some_and(|spec| spec.endpoint.as_ref() == Some(endpoint))
+/// The databases that move with the endpoint between these servers. The error says why one would stay behind.
+fn following(state: &State, endpoint: &Name, from: &Member, to: &Member) -> Result<Vec<String>, String> {
+    let moving = state.site.databases.iter().filter(|(_, spec)| {
+        spec.endpoint.as_ref() == Some(endpoint) && spec.on.contains(&from.name) && spec.on.contains(&to.name)
+    });
+    let ready = |name: &Name| match state.databases.get(name) {
+        Some(record) if record.primary != from.id => Err(format!(
+            "the primary of {name} is on {}, so a drill would not test it. It returns to {} within 10 minutes",
+            state.name_of(record.primary),
+            from.name
+        )),
+        Some(record) if record.synced.contains(&to.id) => Ok(name.to_string()),
+        Some(_) | None => {
+            Err(format!("{} has no synchronous copy of {name}, so a drill would not test it", to.name))
+        }
     };
-    let moving = state
-        .databases
-        .iter()
-        .filter(|(name, record)| follows(name) && record.primary == from && record.synced.contains(&to));
-    moving.map(|(name, _)| name.to_string()).collect()
+    moving.map(|(name, _)| ready(name)).collect()
 }
 
 fn incident(answers: &Answers, endpoint: &Name) -> Option<u64> {
@@ -302,7 +312,9 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     let state = agreement.state().ok_or_else(|| refused("no server answers".into()))?;
     let spec = state.site.endpoints.get(endpoint);
     let spec = spec.ok_or_else(|| Failure::Usage(format!("there is no endpoint {endpoint}")))?;
-    if let Some(name) = state.site.sqlite_of(endpoint).next().filter(|_| state.version < handover::SINCE) {
+    if let Some(name) =
+        state.site.files_written_by(endpoint).next().filter(|_| state.version < handover::SINCE)
+    {
         return Err(refused(format!(
             "until all servers are upgraded, each move can set the last changes of {name} aside"
         )));
@@ -346,8 +358,8 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         routed,
         pauses: state.site.is_cold(spec)
             || spec.connector().is_some()
-            || state.site.sqlite_of(endpoint).next().is_some(),
-        databases: following(state, endpoint, holder.id, next.id),
+            || state.site.files_written_by(endpoint).next().is_some(),
+        databases: following(state, endpoint, holder, next).map_err(refused)?,
     })
 }
 
