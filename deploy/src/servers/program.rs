@@ -15,10 +15,6 @@ pub struct Glibc {
 }
 
 impl Glibc {
-    /// The version that `deploy/package/build` targets. It dates from August 2018, and no maintained
-    /// distribution has an older one.
-    pub const RELEASED_FOR: Self = Self { major: 2, minor: 28 };
-
     /// The minimum version for `program`; `None` if it is static or not a 64-bit ELF file.
     #[must_use]
     pub fn needed_by(program: &[u8]) -> Option<Self> {
@@ -76,7 +72,7 @@ mod tests {
 
     #[test]
     fn versions_are_numbers_and_not_text() {
-        assert!(version("2.9") < version("2.28") && version("2.2.5") < Glibc::RELEASED_FOR);
+        assert!(version("2.9") < version("2.28") && version("2.2.5") < version("2.9"));
         assert_eq!(["PRIVATE", "2", "2.x"].map(|text| text.parse::<Glibc>()), [Err(()); 3]);
         assert_eq!(Glibc::needed_by(b"#!/bin/sh\n"), None);
     }

@@ -117,8 +117,8 @@ impl Survey {
         }
         if !machine.is_empty() && machine != wanted.machine {
             stops.push(format!(
-                "the server is {machine}, but this binary is for {}: pass one for {machine} with \
-                 --program FILE",
+                "the server is {machine}, but this binary is for {}: install stead with install.sh, which \
+                 has both, or add one for {machine} with --program FILE",
                 wanted.machine
             ));
         }
@@ -126,9 +126,8 @@ impl Survey {
             && has < wanted
         {
             stops.push(format!(
-                "the server has glibc {has}, but this binary needs {wanted}: build one for glibc {} with \
-                 `deploy/package/build`, and pass it with --program FILE",
-                Glibc::RELEASED_FOR
+                "the server has glibc {has}, but this binary needs {wanted}: install stead with install.sh, whose \
+                 programs need none, or pass another with --program FILE"
             ));
         }
         if self.fact("systemd") == "no" {

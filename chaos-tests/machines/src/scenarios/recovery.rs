@@ -30,14 +30,15 @@ pub(super) fn replace_server(world: &mut World) -> anyhow::Result<()> {
     visitor.report("until web2 was given up");
 
     let mut guide = Guide::open(PAGE, "Replace a dead server")?;
-    guide.type_next_block(&laptop)?;
     SHOP.add_server(world, &laptop, "web2")?.run(SHOP.use_relay)?;
-    guide.type_next_block(&laptop)?;
-    laptop.wait_for("{ stead status || true; } | grep -E '^ *web2 .* up '")?;
     for line in guide.next_block()? {
         let screen = laptop.try_to_enter(&line)?;
-        ensure!(screen.exit_code == Some(0) || screen.text.contains("nothing to do"), "`{line}` has failed");
+        ensure!(
+            screen.exit_code == Some(0) || screen.text.contains("`stead database replace"),
+            "`{line}` has failed"
+        );
     }
+    guide.type_next_block(&laptop)?;
     wait_until_protected(&laptop)?;
     visitor.check_undisturbed("while web2 was replaced", "web1")?;
     guide.type_next_block(&laptop)?;
@@ -53,19 +54,11 @@ pub(super) fn replace_server(world: &mut World) -> anyhow::Result<()> {
 fn replace_token_server(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
     println!("tiny loses power for good");
     world.machine("tiny")?.lose_power()?;
-    let mut guide = Guide::open(PAGE, "Replace a dead server")?;
-    let mut type_next_block = || {
-        guide.next_block()?.iter().try_for_each(|line| {
-            laptop
-                .enter(&line.replace("invite web2", "invite web2 --role witness").replace("web2", "tiny"))
-                .map(drop)
-        })
-    };
-    type_next_block()?;
     world.add("tiny", &SERVER)?;
-    type_next_block()?;
-    laptop.wait_for("{ stead status || true; } | grep -E '^ *tiny .* up '")?;
-    laptop.enter("stead apply site.toml")?;
+    for line in Guide::open(PAGE, "Replace a dead server")?.next_block()? {
+        laptop.enter(&line.replace("root@web2", "--witness root@web2").replace("web2", "tiny"))?;
+    }
+    laptop.enter(DEPLOY)?;
     wait_until_protected(laptop)
 }
 

@@ -20,10 +20,12 @@ Examples:
   stead deploy root@web1 root@web2 --witness root@tiny --site site.toml
   stead deploy a=192.0.2.1 b=192.0.2.2 c=192.0.2.3 --check     # change nothing
   stead deploy root@web1 root@web2 --witness root@tiny --upgrade
+  stead deploy root@web3 --add --site site.toml
+  stead deploy root@web2 --replace --site site.toml            # web2 was lost, and is new
   stead deploy web1 web2 web3 --ssh 'ssh -F ~/.ssh/mesh' --out ./mesh")]
 pub(crate) struct DeployArgs {
     /// The ssh destinations of the servers that vote and may serve the site; NAME= sets a server's name
-    #[arg(value_name = "[NAME=]DESTINATION", required = true)]
+    #[arg(value_name = "[NAME=]DESTINATION", required_unless_present = "newcomers")]
     pub(crate) nodes: Vec<String>,
     /// A server that votes, but never serves the site
     #[arg(long = "witness", value_name = "[NAME=]DESTINATION")]
@@ -46,15 +48,21 @@ pub(crate) struct DeployArgs {
     /// Your name as an operator
     #[arg(long, value_name = "NAME", default_value = "operator")]
     pub(crate) operator: Name,
-    /// The program to install [default: this one]
-    #[arg(long, value_name = "FILE")]
-    pub(crate) program: Option<PathBuf>,
+    /// The program to install; one for each architecture [default: this release]
+    #[arg(long = "program", value_name = "FILE")]
+    pub(crate) programs: Vec<PathBuf>,
     /// The ssh command
     #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
     pub(crate) ssh: String,
     /// Upgrade one server at a time; roll back one that becomes unhealthy
     #[arg(long, conflicts_with = "check")]
     pub(crate) upgrade: bool,
+    /// Add these servers to the mesh that runs
+    #[arg(long, group = "newcomers", conflicts_with = "upgrade")]
+    pub(crate) add: bool,
+    /// Put these servers in the place of lost or isolated ones with the same names
+    #[arg(long, group = "newcomers", conflicts_with = "upgrade")]
+    pub(crate) replace: bool,
     /// Check the servers, show what would be done, and change nothing
     #[arg(long)]
     pub(crate) check: bool,

@@ -4,7 +4,7 @@
 
 use super::args::DeployArgs;
 use super::logins;
-use super::program::{Program, hash};
+use super::program::hash;
 use super::server::{Server, all, context};
 use super::targets::{ExistingMesh, Target};
 use crate::exit::Failure;
@@ -15,40 +15,57 @@ use std::path::Path;
 use stead_deploy::servers::steps::{self, Change, File};
 use stead_deploy::servers::{CONFIG_DIR, PROGRAM, RemoteError, UNIT_TEXT};
 use stead_proto::id::PublicKey;
-use stead_proto::roster::OperatorRole;
+use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::site::Site;
+
+const GENESIS: &str = "genesis.bin";
+/// Only a server that joins later has it.
+const ROSTER: &str = "roster.bin";
 
 /// Creates the mesh with `site`, unless `directory` has one.
 pub(super) async fn run(
     args: &DeployArgs,
     servers: &mut [Server],
-    program: &Program,
     site: Site,
     directory: &Path,
 ) -> Result<ExistingMesh, Failure> {
-    let keys = all(join_all(servers.iter_mut().map(|server| prepare(server, program))).await)?;
+    let keys = all(join_all(servers.iter_mut().map(prepare)).await)?;
     let existing = match ExistingMesh::load(directory)? {
         Some(existing) => existing,
         None => create_mesh(args, servers, &keys, site, directory)?,
     };
+    let mut homes = Vec::new();
     for (server, key) in servers.iter().zip(&keys) {
-        let known = existing.genesis.members.iter().find(|member| member.name == server.target.name);
-        if known.is_some_and(|member| member.key != *key) {
-            return Err(Failure::Failed(format!(
-                "the key of {} has changed since the mesh was created, so the server was reinstalled. \
-                 Run `stead remove {}`, then add it again with `stead admit`",
-                server.target.name, server.target.name
-            )));
+        let is_founder = existing.genesis.members.iter().any(|member| member.key == *key);
+        // One that has joined later has its files.
+        if !is_founder && server.survey.fact("genesis").is_empty() {
+            return Err(reinstalled(server));
         }
+        homes.push(is_founder.then(|| directory.join(server.target.name.as_str())));
     }
     all(logins::install(servers, &existing, &context(&existing, directory)?).await)?;
-    all(join_all(servers.iter_mut().map(|server| start(server, &existing.bytes, directory))).await)?;
+    let starts = servers.iter_mut().zip(&homes).map(async |(server, home)| {
+        if let Some(home) = home {
+            configure(server, &existing.bytes, home).await?;
+        }
+        start(server).await
+    });
+    all(join_all(starts).await)?;
     Ok(existing)
 }
 
+pub(super) fn reinstalled(Server { target, .. }: &Server) -> Failure {
+    let Target { name, destination, role, .. } = target;
+    let option = if *role == Role::Voter { String::new() } else { format!("--{} ", role.as_str()) };
+    Failure::Failed(format!(
+        "{destination} lacks the key of {name}. If that server is lost or was reinstalled, run \
+         `stead deploy {option}{name}={destination} --replace`"
+    ))
+}
+
 /// Installs the program on a server and creates its key.
-async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, RemoteError> {
-    let host = &server.host;
+pub(super) async fn prepare(server: &mut Server) -> Result<PublicKey, RemoteError> {
+    let (host, program) = (&server.host, &server.program);
     if !server.survey.runs_stead() {
         let file = File { path: PROGRAM, bytes: &program.bytes, hash: &program.hash, mode: "755" };
         if steps::place(host, &file).await? == Change::Made {
@@ -101,32 +118,36 @@ fn create_mesh(
         .ok_or_else(|| Failure::Failed("the mesh's files disappeared right after they were written".into()))
 }
 
-/// Copies a server's files and starts its agent.
-async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<(), RemoteError> {
-    let (host, name) = (&server.host, &server.target.name);
-    let own = directory.join(name.as_str()).join("agent.toml");
-    let config = std::fs::read(&own).map_err(|error| RemoteError {
-        destination: host.destination().into(),
-        step: format!("read {}", own.display()),
-        why: error.to_string(),
-        advice: None,
-    })?;
-    let (genesis_path, config_path) =
-        (format!("{CONFIG_DIR}/genesis.bin"), format!("{CONFIG_DIR}/agent.toml"));
-    let genesis_hash = hash(genesis);
-    let genesis = File { path: &genesis_path, bytes: genesis, hash: &genesis_hash, mode: "600" };
-    let mut configured = steps::place_immutable(host, &genesis).await?;
-    let config_hash = hash(&config);
-    let config = File { path: &config_path, bytes: &config, hash: &config_hash, mode: "600" };
-    if steps::place_once(host, &config).await? == Change::Made {
-        configured = Change::Made;
+/// Copies the files of a server from its directory on this machine.
+pub(super) async fn configure(server: &mut Server, genesis: &[u8], home: &Path) -> Result<(), RemoteError> {
+    let host = &server.host;
+    let read = |name: &str| {
+        std::fs::read(home.join(name)).map_err(|error| RemoteError {
+            destination: host.destination().into(),
+            step: format!("read {}", home.join(name).display()),
+            why: error.to_string(),
+            advice: None,
+        })
+    };
+    let mut files = vec![(GENESIS, genesis.to_vec())];
+    files.extend(home.join(ROSTER).exists().then(|| read(ROSTER)).transpose()?.map(|bytes| (ROSTER, bytes)));
+    files.push(("agent.toml", read("agent.toml")?));
+    let mut changes = Vec::new();
+    for (name, bytes) in &files {
+        let file = File { path: &format!("{CONFIG_DIR}/{name}"), bytes, hash: &hash(bytes), mode: "600" };
+        changes.push(match *name {
+            GENESIS => steps::place_immutable(host, &file).await?,
+            _ => steps::place_once(host, &file).await?,
+        });
     }
-    if configured == Change::Made {
-        server.changed.push("configuration");
-    }
-    if steps::start(host, &hash(UNIT_TEXT.as_bytes())).await? == Change::Made {
+    server.changed.extend(changes.contains(&Change::Made).then_some("configuration"));
+    Ok(())
+}
+
+pub(super) async fn start(server: &mut Server) -> Result<(), RemoteError> {
+    if steps::start(&server.host, &hash(UNIT_TEXT.as_bytes())).await? == Change::Made {
         server.changed.push("agent");
-        note(&format!("{name}: started the agent"));
+        note(&format!("{}: started the agent", server.target.name));
     }
     Ok(())
 }

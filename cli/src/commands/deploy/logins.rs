@@ -7,9 +7,10 @@ use crate::ask::{MeshAccess, query_all};
 use crate::output::note;
 use futures_util::future::join_all;
 use std::time::Duration;
-use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::steps::{self, Change};
+use stead_deploy::servers::{Host, RemoteError};
 use stead_proto::features::access::authorized_key_options;
+use stead_proto::id::Name;
 use stead_proto::state::State;
 
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
@@ -29,12 +30,19 @@ pub(super) async fn install(
     join_all(servers.iter_mut().map(|server| install_on(server, &state))).await
 }
 
-async fn install_on(server: &mut Server, state: &State) -> Result<(), RemoteError> {
-    let Some(user) = &state.site.watch.login else { return Ok(()) };
-    let lines = state.login_keys().join("\n") + "\n";
-    if steps::authorize(&server.host, user, &authorized_key_options(), &lines).await? == Change::Made {
+pub(super) async fn install_on(server: &mut Server, state: &State) -> Result<(), RemoteError> {
+    if authorize(&server.target.name, &server.host, state).await? == Change::Made {
         server.changed.push("login keys");
-        note(&format!("{}: installed the keys of the login checks for {user}", server.target.name));
     }
     Ok(())
+}
+
+pub(super) async fn authorize(name: &Name, host: &Host, state: &State) -> Result<Change, RemoteError> {
+    let Some(user) = &state.site.watch.login else { return Ok(Change::None) };
+    let lines = state.login_keys().join("\n") + "\n";
+    let change = steps::authorize(host, user, &authorized_key_options(), &lines).await?;
+    if change == Change::Made {
+        note(&format!("{name}: installed the keys of the login checks for {user}"));
+    }
+    Ok(change)
 }

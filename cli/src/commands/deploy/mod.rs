@@ -8,10 +8,12 @@
 //! **Invariant.** No server is changed unless all pass the checks. What only the operator can supply holds up no other
 //! step.
 
+mod architectures;
 mod args;
 mod first_site;
 mod install;
 mod logins;
+mod newcomers;
 mod output;
 mod program;
 mod server;
@@ -38,7 +40,7 @@ pub(super) use args::DeployArgs;
 use first_site::{FailingChecks, Serving};
 use futures_util::future::join_all;
 use output::{Deployed, DeployedNode};
-use program::{Program, hash};
+use program::{Programs, hash};
 use server::{Server, all, all_before_changes, context};
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -58,7 +60,6 @@ struct Deployment<'a> {
     output: &'a Output,
     started: Instant,
     directory: PathBuf,
-    program: Program,
     servers: Vec<Server>,
 }
 
@@ -93,17 +94,25 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
     let started = Instant::now();
     let ssh = Ssh::new(&args.ssh)
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
-    let (program, directory) = (Program::load(args.program.as_deref())?, directory(args)?);
+    let (programs, directory) = (Programs::load(&args.programs)?, directory(args)?);
     let targets = targets(args, &ssh).await?;
+    let existing = ExistingMesh::load(&directory)?;
+    if args.add || args.replace {
+        let mesh = Upgrader::open(args, global, *output, existing, &directory).await?;
+        let mut servers = survey_servers(&ssh, targets, &programs).await?;
+        check_servers(args, &servers, Some(hash(&mesh.genesis)))?;
+        let (to_do, next_steps) = newcomers::admit(args, &mesh, &mut servers).await?;
+        let deployment = Deployment { args, global, output, started, directory, servers };
+        return deployment.report(&mesh, to_do, next_steps);
+    }
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let file = first_file(args.site.as_deref(), &names)?;
-    let existing = ExistingMesh::load(&directory)?;
     // An upgrade goes by the current roster instead.
     if let Some(existing) = existing.as_ref().filter(|_| !args.upgrade) {
         existing.fits(&targets, &directory)?;
     }
-    let servers = survey_servers(&ssh, targets).await?;
-    let deployment = Deployment { args, global, output, started, directory, program, servers };
+    let servers = survey_servers(&ssh, targets, &programs).await?;
+    let deployment = Deployment { args, global, output, started, directory, servers };
     if args.upgrade {
         deployment.upgrade(existing, file).await
     } else {
@@ -119,13 +128,13 @@ impl Deployment<'_> {
     ) -> Result<Exit, Failure> {
         let upgrader =
             Upgrader::open(self.args, self.global, *self.output, existing, &self.directory).await?;
-        check_servers(self.args, &self.servers, &self.program, Some(hash(&upgrader.genesis)))?;
+        check_servers(self.args, &self.servers, Some(hash(&upgrader.genesis)))?;
         warn_of_demo(self.args);
-        let vouching = upgrader.vouching(&self.program).await?;
+        let vouching = upgrader.vouching(&self.servers).await?;
         let question = "This will install the program and restart the agent, on one server at a time.";
         confirm(&format!("{question}{}", vouching.warning()), self.args.yes).await?;
         let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
-        upgrade::run(&mut self.servers, &self.program, &upgrader.session.access, vouching).await?;
+        upgrade::run(&mut self.servers, &upgrader.session.access, vouching).await?;
         self.record_destinations(&upgrader.context_file);
         let prepared =
             Preparation { site: file.map(|file| file.site).unwrap_or_default(), ..Preparation::default() };
@@ -142,8 +151,12 @@ impl Deployment<'_> {
         file: Option<SiteFile>,
     ) -> Result<Exit, Failure> {
         let (args, genesis) = (self.args, existing.as_ref().map(|existing| hash(&existing.bytes)));
-        check_servers(args, &self.servers, &self.program, genesis.clone())?;
-        let of_stead = |server| missing(server, &self.program, genesis.as_deref());
+        check_servers(args, &self.servers, genesis.clone())?;
+        let is_new = |server: &&Server| genesis.is_some() && server.survey.fact("key") != "yes";
+        if let Some(server) = self.servers.iter().find(is_new) {
+            return Err(install::reinstalled(server));
+        }
+        let of_stead = |server| missing(server, genesis.as_deref());
         let missing: Vec<Vec<&str>> = self.servers.iter().map(of_stead).collect();
         let installs = missing.iter().any(|missing| !missing.is_empty());
         if installs {
@@ -156,6 +169,9 @@ impl Deployment<'_> {
             Some(_) | None => Answers::new(),
         };
         let mut prepared = self.prepare(file, &Agreement::of(&answers)).await?;
+        if installs {
+            architectures::check(&prepared.site, &Vec::from_iter(self.servers.iter().map(Server::machine)))?;
+        }
         // A script that repeats a finished deployment needs no --yes, and gets no packages without it.
         let asks = installs || args.yes || args.check || std::io::stdin().is_terminal();
         let packages = if asks && !args.no_packages { Packages::Install } else { Packages::Leave };
@@ -197,7 +213,7 @@ impl Deployment<'_> {
             }
             Some(_) | None => {
                 let site = first_site::without_effects(&prepared.site);
-                install::run(args, &mut self.servers, &self.program, site, &self.directory).await?
+                install::run(args, &mut self.servers, site, &self.directory).await?
             }
         };
         self.record_destinations(&context_file(&self.directory));
@@ -216,6 +232,15 @@ impl Deployment<'_> {
         let deployed = self.deployed(Some(&existing), &prepared).with_steps(prepared.next_steps(problems));
         self.output.document(&deployed, output::render)?;
         Ok(if lacks_only_secrets { Exit::Ok } else { Exit::Degraded })
+    }
+
+    /// After --add or --replace.
+    fn report(&self, mesh: &Upgrader, to_do: usize, next_steps: Vec<String>) -> Result<Exit, Failure> {
+        let (cluster, context) = (Some(mesh.cluster.to_string()), mesh.context_file.display().to_string());
+        let deployed = Deployed { cluster, context, to_do, ..self.deployed(None, &Preparation::default()) };
+        let deployed = deployed.with_steps(next_steps);
+        self.output.document(&deployed, output::render_newcomers)?;
+        Ok(if deployed.well { Exit::Ok } else { Exit::Degraded })
     }
 
     /// Changes nothing. `mesh` has no answers before the first deployment.
@@ -246,10 +271,9 @@ impl Deployment<'_> {
                 prepared.serving = serving::find(&prepared.site, &path, &self.servers).await;
                 present = Present { serving: prepared.serving.clone(), ..Present::default() };
             }
-            let upload =
-                |server: &Server| (!server.survey.runs_stead()).then_some(self.program.bytes.as_slice());
-            let servers =
-                Vec::from_iter(self.servers.iter().map(|server| (server.reached(), upload(server))));
+            let servers = Vec::from_iter(self.servers.iter().map(|server| {
+                (server.reached(), (!server.survey.runs_stead()).then_some(server.program.bytes.as_slice()))
+            }));
             prepared.dry_runs = DryRuns::of(&present, &prepared.site);
             prepared.dry_runs.run(&prepared.site, &servers).await;
             if !args.allow_failing_checks {
@@ -368,7 +392,7 @@ impl Preparation {
 }
 
 fn warn_of_demo(args: &DeployArgs) {
-    if cfg!(feature = "demo") && args.program.is_none() {
+    if cfg!(feature = "demo") && args.programs.is_empty() {
         note(
             "This build contains the demo and its SYN flooder. To keep them off your servers, deploy with the \
              build from `cargo install --locked --path cli --no-default-features`.",
@@ -388,7 +412,11 @@ async fn check_site(args: &DeployArgs, site: &Site, servers: &[Server]) {
 }
 
 /// Connects to all servers and surveys them. Reports the failures of all servers together.
-async fn survey_servers(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failure> {
+async fn survey_servers(
+    ssh: &Arc<Ssh>,
+    targets: Vec<Target>,
+    programs: &Programs,
+) -> Result<Vec<Server>, Failure> {
     let mut hosts = Vec::new();
     // One at a time, because ssh may prompt.
     for target in &targets {
@@ -404,25 +432,24 @@ async fn survey_servers(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Serv
         }
     }
     let servers = targets.into_iter().zip(hosts).zip(surveys);
-    Ok(servers.map(|((target, host), survey)| Server { target, host, survey, changed: Vec::new() }).collect())
+    let server = |((target, host), survey): (_, Survey)| {
+        let program = programs.for_machine(survey.fact("machine"));
+        Server { target, host, survey, program, changed: Vec::new() }
+    };
+    Ok(servers.map(server).collect())
 }
 
 /// Fails with all problems that prevent the deployment. `genesis` is its hash, if the mesh exists.
-fn check_servers(
-    args: &DeployArgs,
-    servers: &[Server],
-    program: &Program,
-    genesis: Option<String>,
-) -> Result<(), Failure> {
-    let wanted = Requirements {
-        machine: program.machine.into(),
-        glibc: program.glibc,
-        genesis,
-        names_uplink: args.uplink.is_some(),
-    };
+fn check_servers(args: &DeployArgs, servers: &[Server], genesis: Option<String>) -> Result<(), Failure> {
     let mut stops = Vec::new();
     for server in servers {
         let name = &server.target.name;
+        let wanted = Requirements {
+            machine: server.program.machine.into(),
+            glibc: server.program.glibc,
+            genesis: genesis.clone(),
+            names_uplink: args.uplink.is_some(),
+        };
         for finding in server.survey.findings(&wanted) {
             match finding {
                 Finding::Stop(text) => stops.push(format!("{name} ({}): {text}", server.target.destination)),
@@ -437,8 +464,8 @@ fn check_servers(
     }
 }
 
-fn missing(server: &Server, program: &Program, genesis: Option<&str>) -> Vec<&'static str> {
-    let survey = &server.survey;
+fn missing(server: &Server, genesis: Option<&str>) -> Vec<&'static str> {
+    let Server { survey, program, .. } = server;
     let mut missing = Vec::new();
     if survey.fact("program") != program.hash {
         match survey.runs_stead() {

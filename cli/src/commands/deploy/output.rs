@@ -2,7 +2,7 @@
 
 use crate::json::Document;
 use crate::render::{FEW_VOTERS_WARNING, short};
-use crate::words::span;
+use crate::words::{list, span};
 use serde::Serialize;
 use std::fmt::Write;
 
@@ -83,4 +83,13 @@ pub(super) fn render(deployed: &Deployed) -> String {
         directory.display()
     );
     text
+}
+
+pub(super) fn render_newcomers(deployed: &Deployed) -> String {
+    let names = list(&Vec::from_iter(deployed.nodes.iter().map(|node| node.name.as_str())));
+    match (deployed.to_do, deployed.next_steps.as_slice()) {
+        (1.., _) => "Nothing was changed.\n".into(),
+        (0, []) => format!("The mesh has {names}, and is healthy.\n"),
+        (0, steps) => format!("The mesh has {names}.\n\nNext steps:\n- {}\n", steps.join("\n- ")),
+    }
 }

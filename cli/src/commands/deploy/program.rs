@@ -1,7 +1,9 @@
-//! The binary that is installed on the servers.
+//! The programs that are installed on the servers: one for each architecture.
 
 use crate::exit::Failure;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use stead_deploy::servers::{Glibc, UNIT_TEXT};
 
 /// The offset of `e_machine` in an ELF header (elf(5)).
@@ -18,17 +20,46 @@ pub(crate) struct Program {
     pub(crate) glibc: Option<Glibc>,
 }
 
+/// Not empty. Of two for one architecture, the first counts.
+pub(crate) struct Programs(Vec<Arc<Program>>);
+
+impl Programs {
+    /// Reads those at `paths`. Without any, it takes the running one, and those of the same release that the installer has put near it.
+    pub(crate) fn load(paths: &[PathBuf]) -> Result<Self, Failure> {
+        if !paths.is_empty() {
+            return paths.iter().map(|path| Program::load(path)).collect::<Result<_, _>>().map(Self);
+        }
+        let own = std::env::current_exe().and_then(|own| own.canonicalize());
+        Self::near(&own.map_err(|error| {
+            Failure::Failed(format!("cannot locate the stead binary: {error}; add --program FILE"))
+        })?)
+    }
+
+    /// If none fits, it is another one, and the check of the server says so.
+    pub(crate) fn for_machine(&self, machine: &str) -> Arc<Program> {
+        let fitting = self.0.iter().find(|program| program.machine == machine);
+        fitting.or(self.0.first()).expect("there is a program").clone()
+    }
+
+    fn near(own: &Path) -> Result<Self, Failure> {
+        let installed = MACHINES.map(|(_, machine)| {
+            own.with_file_name(format!("../lib/stead/stead-{}-linux-{machine}", env!("CARGO_PKG_VERSION")))
+        });
+        let paths = [own].into_iter().chain(installed.iter().map(PathBuf::as_path));
+        let found = Vec::from_iter(paths.filter_map(|path| Program::load(path).ok()));
+        if found.is_empty() {
+            return Err(Failure::Usage(
+                "the servers need stead for Linux: install stead with install.sh, or add --program FILE"
+                    .into(),
+            ));
+        }
+        Ok(Self(found))
+    }
+}
+
 impl Program {
-    /// Reads the binary at `path`, or else the running one.
-    pub(crate) fn load(path: Option<&Path>) -> Result<Self, Failure> {
-        let own = std::env::current_exe();
-        let path = match path {
-            Some(path) => path.to_path_buf(),
-            None => own.map_err(|error| {
-                Failure::Failed(format!("cannot locate the stead binary: {error}; add --program FILE"))
-            })?,
-        };
-        let bytes = std::fs::read(&path)
+    fn load(path: &Path) -> Result<Arc<Self>, Failure> {
+        let bytes = std::fs::read(path)
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
         let machine = machine(&bytes).ok_or_else(|| {
             Failure::Usage(format!(
@@ -36,13 +67,14 @@ impl Program {
                 path.display()
             ))
         })?;
-        Ok(Self { hash: hash(&bytes), glibc: Glibc::needed_by(&bytes), bytes, machine })
+        Ok(Arc::new(Self { hash: hash(&bytes), glibc: Glibc::needed_by(&bytes), bytes, machine }))
     }
+}
 
-    /// Those of the files that an upgrade installs: this program, and the unit.
-    pub(crate) fn digests(&self) -> [[u8; 32]; 2] {
-        [&self.bytes, UNIT_TEXT.as_bytes()].map(digest)
-    }
+/// Those of the files that an upgrade installs: these programs, and the unit.
+pub(crate) fn digests<'a>(programs: impl Iterator<Item = &'a Program>) -> Vec<[u8; 32]> {
+    let programs = BTreeMap::from_iter(programs.map(|program| (program.machine, program.bytes.as_slice())));
+    programs.into_values().chain([UNIT_TEXT.as_bytes()]).map(digest).collect()
 }
 
 /// SHA-256, formatted like `sha256sum`.
@@ -65,16 +97,38 @@ mod tests {
 
     #[test]
     fn this_program_is_for_this_machine() {
-        let program = Program::load(None).unwrap();
+        let program = Programs::load(&[]).unwrap().for_machine("any");
         assert_eq!(program.machine, std::env::consts::ARCH);
         assert_eq!(program.hash, hash(&program.bytes));
+    }
+
+    #[test]
+    fn a_mac_takes_the_program_of_its_release_for_each_server() {
+        let prefix = tempfile::tempdir().unwrap();
+        let (own, library) = (prefix.path().join("bin/stead"), prefix.path().join("lib/stead"));
+        [&library, own.parent().unwrap()].iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
+        let elf = |number| [&b"\x7fELF"[..], &[0; 14], &[number]].concat();
+        std::fs::write(&own, b"\xcf\xfa\xed\xfe, the beginning of a program for macOS").unwrap();
+        std::fs::write(library.join("stead-0.1.0-linux-x86_64"), elf(62)).unwrap();
+        assert!(Programs::near(&own).is_err_and(|error| error.to_string().contains("install.sh")));
+
+        for (number, machine) in MACHINES {
+            let name = format!("stead-{}-linux-{machine}", env!("CARGO_PKG_VERSION"));
+            std::fs::write(library.join(name), elf(number)).unwrap();
+        }
+
+        let programs = Programs::near(&own).unwrap();
+        assert_eq!(
+            ["x86_64", "aarch64"].map(|it| programs.for_machine(it).bytes.clone()),
+            [elf(62), elf(183)]
+        );
     }
 
     #[test]
     fn a_script_is_no_program() {
         assert_eq!(machine(b"#!/bin/sh\nexit 0 # and so on"), None);
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(matches!(Program::load(Some(file.path())), Err(Failure::Usage(_))));
+        assert!(matches!(Programs::load(&[file.path().into()]), Err(Failure::Usage(_))));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The per-server state and the mesh connection that deployment and upgrade share.
 
+use super::architectures::Machine;
+use super::program::Program;
 use super::targets::{ExistingMesh, Target, context_file};
 use crate::ask::MeshAccess;
 use crate::commands::shared::servers::Reached;
@@ -15,6 +17,8 @@ pub(crate) struct Server {
     pub(crate) target: Target,
     pub(crate) host: Host,
     pub(crate) survey: Survey,
+    /// The one for its architecture.
+    pub(crate) program: Arc<Program>,
     pub(crate) changed: Vec<&'static str>,
 }
 
@@ -26,6 +30,11 @@ impl Server {
             host: &self.host,
             runs_agent: self.survey.runs_stead(),
         }
+    }
+
+    pub(super) fn machine(&self) -> Machine {
+        let Target { name, role, .. } = &self.target;
+        Machine { name: name.clone(), role: *role, architecture: self.survey.fact("machine").into() }
     }
 
     /// The server with its present role. `None` if it was removed or isolated, and must get no secret.

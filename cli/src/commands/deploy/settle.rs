@@ -59,8 +59,9 @@ pub(super) fn problems(mesh: &Agreement<'_>, known: &[String]) -> Vec<String> {
 fn obstacle(mesh: &Agreement<'_>, servers: &[Server]) -> Option<String> {
     let (mut silent, mut waiting) = (Vec::new(), Vec::new());
     for name in servers.iter().map(|server| &server.target.name) {
-        let answer = mesh.answers.values().find(|heard| heard.name == *name);
-        match answer.and_then(|heard| heard.answer.as_ref().ok()) {
+        // A replaced server had the same name.
+        let mut named = mesh.answers.values().filter(|heard| heard.name == *name);
+        match named.find_map(|heard| heard.answer.as_ref().ok()) {
             None => silent.push(name.as_str()),
             Some(status) if status.waiting.is_some() => waiting.push(name.as_str()),
             Some(_) => {}

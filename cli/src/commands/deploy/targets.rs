@@ -35,6 +35,9 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
     let mut wanted = of(&args.nodes, Role::Voter);
     wanted.extend(of(&args.witnesses, Role::Witness));
     wanted.extend(of(&args.learners, Role::Learner));
+    if wanted.is_empty() {
+        return Err(Failure::Usage("name the new server, as in `stead deploy root@web3 --add`".into()));
+    }
     let mut targets: Vec<Target> = Vec::new();
     for (text, role) in wanted {
         let (name, destination) = name_and_destination(&text)?;
@@ -130,10 +133,11 @@ impl ExistingMesh {
         Ok(Some(Self { genesis, bytes, context }))
     }
 
-    /// Checks that every target is in the genesis with the same role.
+    /// Checks that every target is in the genesis with the same role, or has joined later.
     pub(crate) fn fits(&self, targets: &[Target], directory: &Path) -> Result<(), Failure> {
         let strangers: Vec<&str> = targets
             .iter()
+            .filter(|target| !self.has_joined(&target.name))
             .filter(|target| {
                 self.genesis
                     .members
@@ -146,11 +150,16 @@ impl ExistingMesh {
             return Ok(());
         }
         Err(Failure::Usage(format!(
-            "the mesh in {} was not created with {} in that role: add servers with `stead admit`, or \
+            "the mesh in {} was not created with {} in that role: add servers with --add, or \
              choose another --out for a new mesh",
             directory.display(),
             strangers.join(", ")
         )))
+    }
+
+    fn has_joined(&self, name: &Name) -> bool {
+        let is_founder = |key| self.genesis.members.iter().any(|member| member.key == key);
+        self.context.nodes.iter().any(|node| node.name == *name && !is_founder(node.key))
     }
 }
 

@@ -4,7 +4,7 @@
 //! during a restart. The upgrade continues only when that server is healthy again.
 //! Otherwise the server is rolled back and the upgrade stops.
 
-use super::program::{Program, hash};
+use super::program::{digests, hash};
 use super::server::Server;
 use super::upgrader::Vouching;
 use crate::agreement::{Agreement, Answers};
@@ -38,12 +38,12 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(
     servers: &mut [Server],
-    program: &Program,
     access: &MeshAccess,
     vouching: Vouching,
 ) -> Result<(), Failure> {
+    let digests = digests(servers.iter().map(|server| &*server.program));
     let mut left: Vec<&mut Server> =
-        servers.iter_mut().filter(|server| server.survey.fact("program") != program.hash).collect();
+        servers.iter_mut().filter(|server| server.survey.fact("program") != server.program.hash).collect();
     if let Some(stopped) = left.iter().find(|server| !server.survey.runs_stead()) {
         return Err(Failure::Failed(format!(
             "no agent runs on {}: start it first (`stead deploy` without --upgrade)",
@@ -72,23 +72,18 @@ pub(crate) async fn run(
             )));
         }
         if vouching == Vouching::Announce && !std::mem::replace(&mut announced, true) {
-            order(access, Act::ExpectFiles(program.digests().into())).await?;
+            order(access, Act::ExpectFiles(digests.clone())).await?;
         }
         let idle = left
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
         let server = left.remove(idle.unwrap_or(0));
-        upgrade_server(server, program, access, &answers).await?;
+        upgrade_server(server, access, &answers).await?;
     }
     Ok(())
 }
 
-async fn upgrade_server(
-    server: &mut Server,
-    program: &Program,
-    access: &MeshAccess,
-    answers: &Answers,
-) -> Result<(), Failure> {
+async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answers) -> Result<(), Failure> {
     let name = server.target.name.clone();
     let agreement = Agreement::of(answers);
     let node =
@@ -107,6 +102,7 @@ async fn upgrade_server(
             )));
         }
     }
+    let program = server.program.clone();
     let file = File { path: PROGRAM_NEW, bytes: &program.bytes, hash: &program.hash, mode: "755" };
     let put = steps::upgrade(&server.host, &file, &hash(UNIT_TEXT.as_bytes())).await;
     let well = match &put {

@@ -4,7 +4,7 @@
 //! accepts it.
 
 use super::args::DeployArgs;
-use super::program::Program;
+use super::program::digests;
 use super::server::{Server, context};
 use super::targets::{ExistingMesh, context_file};
 use crate::agreement::Agreement;
@@ -57,27 +57,25 @@ impl Upgrader {
                 genesis: existing.bytes,
             }),
             None if args.out.is_some() => {
-                Err(Failure::Usage(format!("cannot upgrade: there is no mesh in {}", directory.display())))
+                Err(Failure::Usage(format!("there is no mesh in {}", directory.display())))
             }
             Some(_) | None => Self::of_context(Session::open(global, output)?).await,
         }
     }
 
     /// Fails if this operator may not upgrade.
-    pub(super) async fn vouching(&self, program: &Program) -> Result<Vouching, Failure> {
+    pub(super) async fn vouching(&self, servers: &[Server]) -> Result<Vouching, Failure> {
         let key = self.session.submitter()?.operator.public();
         let answers = self.session.ask().await;
         // Without an answer the upgrade stops anyway, and says why.
         let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Announce) };
-        Vouching::of(state, &key, &program.digests())
+        Vouching::of(state, &key, &digests(servers.iter().map(|server| &*server.program)))
     }
 
     async fn of_context(session: Session) -> Result<Self, Failure> {
         let cluster = session.submitter()?.cluster;
         let genesis = admit::genesis(&session, &session.ask().await, cluster).await.map_err(|_| {
-            Failure::NoQuorum(
-                "cannot upgrade: no server of the mesh answers. `stead status` shows why".into(),
-            )
+            Failure::NoQuorum("no server of the mesh answers. `stead status` shows why".into())
         })?;
         let context_file = session.context_file().map(Path::to_owned).unwrap_or_default();
         Ok(Self { session, context_file, cluster, genesis })

@@ -90,7 +90,11 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
     }
 }
 
-async fn remove_member(session: &Session, member: &Member, answers: &Answers) -> Result<Done, Failure> {
+pub(super) async fn remove_member(
+    session: &Session,
+    member: &Member,
+    answers: &Answers,
+) -> Result<Done, Failure> {
     let (node, id) = (&member.name, member.id);
     if member.standing == Standing::Active && member.role.serves() {
         order(session, Act::Drain { node: id, drained: true }, answers, String::new()).await?;
