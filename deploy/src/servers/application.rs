@@ -1,9 +1,10 @@
-//! What `stead protect` does on a server besides a deployment: it reads what runs there, and gives Compose projects an override.
+//! What `stead protect` does on a server besides a deployment: it reads what runs there, and gives Compose projects and web servers an override.
 //!
 //! **Invariant.** No file of the operator's is edited. A command that replaces containers goes on if the connection is lost.
 
 use std::time::Duration;
 
+use super::CONFIG_DIR;
 use super::ssh::{Host, RemoteError, quoted, words};
 
 /// The first line of each override, by which it is found again.
@@ -16,6 +17,16 @@ const LONG: Duration = Duration::from_secs(600);
 /// Runs its arguments, and prints their output only after a failure.
 const QUIETLY: &str =
     r#"quietly() { said=$("$@" 2>&1 < /dev/null) || { printf '%s\n' "$said" >&2; exit 1; }; }"#;
+
+/// `stand_in OWN LIVE` copies stead's certificate into certbot's directory, unless that has one for another week.
+const STAND_IN: &str = r#"stand_in() {
+    openssl x509 -noout -checkend 604800 -in "$2/fullchain.pem" > /dev/null 2>&1 && return
+    mkdir -p "$2" && for file in cert chain fullchain privkey; do cp --remove-destination "$1/$file.pem" "$2/" || return; done
+}"#;
+/// In the directory of a certificate: the path of certbot's directory for which it stands in.
+const STANDS_IN_FOR: &str = ".stands-in-for";
+/// In the directory of the web server's unit.
+const MOUNTS_FILE: &str = "stead-certificates.conf";
 
 /// Starts the containers of each project that has an override as they were before, if `$1` is `start`, and removes the override.
 const REMOVE_OVERRIDES: &str = r#"
@@ -85,6 +96,39 @@ pub async fn write_override(host: &Host, path: &str, text: &str) -> Result<(), R
     host.run(&format!("write {path}"), &script, text.as_bytes(), SHORT).await.map(drop)
 }
 
+/// Notes that the certificate in `own` will be mounted over certbot's directory `live`. Programs that do not see the mount find
+/// a certificate there too.
+pub async fn stand_in_for_certbot(host: &Host, own: &str, live: &str) -> Result<(), RemoteError> {
+    let script = format!(
+        "set -eu; set -- {}\n{STAND_IN}\nprintf '%s\\n' \"$2\" > \"$1/{STANDS_IN_FOR}\"; stand_in \"$@\"",
+        words([own, live])
+    );
+    host.run(&format!("put a certificate into {live}"), &script, &[], SHORT).await.map(drop)
+}
+
+/// Restarts a unit with the first directory of each pair mounted over the second. If it does not start so, it runs as before.
+pub async fn mount_in_unit(host: &Host, unit: &str, mounts: &[(String, String)]) -> Result<(), RemoteError> {
+    let lines = String::from_iter(mounts.iter().map(|(from, to)| format!("BindReadOnlyPaths={from}:{to}\n")));
+    let script = format!(
+        "set -eu; umask 022; trap '' HUP PIPE; unit={}; f=/etc/systemd/system/$unit.d/{MOUNTS_FILE}; text=$(cat)\n\
+         [ \"$(cat \"$f\" 2> /dev/null)\" != \"$text\" ] || exit 0\n\
+         restart() {{ systemctl daemon-reload && systemctl restart -- \"$unit\"; }}\n\
+         mkdir -p \"${{f%/*}}\"; printf '%s\\n' \"$text\" > \"$f\"; restart || {{ rm \"$f\"; restart; exit 1; }}",
+        quoted(unit)
+    );
+    let step = format!("restart {unit} with stead's certificate");
+    host.run(&step, &script, format!("[Service]\n{lines}").as_bytes(), SHORT).await.map(drop)
+}
+
+/// Keeps Docker from filling these directories with the files of an image, which would then reach the other servers.
+pub async fn mark_as_used(host: &Host, directories: &[&str]) -> Result<(), RemoteError> {
+    let script = format!(
+        "set -eu; for directory in {}; do [ ! -d \"$directory\" ] || touch \"$directory/.stead-used\"; done",
+        words(directories.iter().copied())
+    );
+    host.run("prepare the volumes", &script, &[], SHORT).await.map(drop)
+}
+
 /// Runs commands of Docker, each given as its words. `step` completes "could not …".
 pub async fn docker(host: &Host, step: &str, commands: &[Vec<String>]) -> Result<(), RemoteError> {
     let lines = commands
@@ -102,12 +146,17 @@ pub async fn make_network(host: &Host, name: &str) -> Result<(), RemoteError> {
     host.run(&format!("create the network {name}"), &script, &[], SHORT).await.map(drop)
 }
 
-/// Undoes [`write_override`] and [`open_sandbox`].
+/// Undoes [`write_override`], [`open_sandbox`] and [`mount_in_unit`].
 pub async fn remove_overrides(host: &Host, afterwards: Afterwards) -> Result<(), RemoteError> {
     let script = format!(
-        "rm -f {SANDBOX_FILE}; rmdir \"$(dirname {SANDBOX_FILE})\" 2> /dev/null\nMARK={}; set -- {}\n{QUIETLY}\n{REMOVE_OVERRIDES}",
+        "MARK={}; set -- {}\n{QUIETLY}\n{STAND_IN}\n\
+         for file in {CONFIG_DIR}/certificates/*/{STANDS_IN_FOR}; do\n\
+         [ ! -e \"$file\" ] || stand_in \"${{file%/*}}\" \"$(cat \"$file\")\" || exit; done\n\
+         for file in {SANDBOX_FILE} /etc/systemd/system/*.d/{MOUNTS_FILE}; do\n\
+         [ -e \"$file\" ] || continue; rm \"$file\"; rmdir \"${{file%/*}}\" 2> /dev/null; systemctl daemon-reload\n\
+         [ \"$file\" = {SANDBOX_FILE} ] || quietly systemctl try-restart -- \"$(basename \"${{file%/*}}\" .d)\"; done\n{REMOVE_OVERRIDES}",
         quoted(OVERRIDE_MARK),
         if afterwards == Afterwards::Start { "start" } else { "leave" }
     );
-    host.run("start the containers without stead's override", &script, &[], LONG).await.map(drop)
+    host.run("start the site without stead's overrides", &script, &[], LONG).await.map(drop)
 }

@@ -24,7 +24,7 @@ open=$(find /proc -mindepth 3 -maxdepth 3 -path '/proc/[0-9]*/fd/*' -type l -per
     sed -n 's/^regular .*file //p' | sort -u | tr '\n' ' ')
 described=$newline
 
-# A directory's owner, size and kind; its SQLite databases; and files that only their own program can copy.
+# A directory's owner, size and kind; its SQLite databases; files that only their own program can copy; and certbot's certificates.
 describe() {
     set -- "$(realpath -e -- "$1" 2> /dev/null)" "$1"
     case $described in *"$newline$2$newline"*) return ;; esac
@@ -47,6 +47,10 @@ describe() {
                 say "$kind" "$rest"
             fi
         done
+    for file in $(find "$1/renewal" -maxdepth 1 -name '*.conf' 2> /dev/null); do
+        names=$(openssl x509 -noout -ext subjectAltName -in "$1/live/$(basename "$file" .conf)/fullchain.pem" 2> /dev/null | grep -o 'DNS:[^, ]*' | cut -c 5-)
+        [ -z "$names" ] || say certbot "$1" "$(basename "$file" .conf)" "$(sed -n 's/^server *= *//p' "$file")" $names
+    done
     [ -z "$code" ] || for inner in $(data_below "$1"); do describe "$inner"; done
 }
 
@@ -79,7 +83,7 @@ ss -Hlntup | awk '{ pid = match($0, /pid=[0-9]+/) ? substr($0, RSTART + 4, RLENG
     done
 
 if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
-    say docker "$root" "$(docker compose version --short 2> /dev/null)"
+    say docker "$root"
     label() { docker container inspect --format "{{index .Config.Labels \"com.docker.compose.project$2\"}}" "$1"; }
     projects=$newline
     # The newest container of a project knows best how that is started.
@@ -87,6 +91,7 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
         docker container inspect --format "container$tab{{json .}}" "$id" || continue
         image=$(docker container inspect --format '{{.Config.Image}}' "$id")
         say image "$image" "$(docker image inspect --format '{{.Id}}' "$image" 2> /dev/null)"
+        say program "$(docker container inspect --format '{{.Name}}' "$id")" "$(cat "/proc/$(docker container inspect --format '{{.State.Pid}}' "$id")/comm" 2> /dev/null)"
         docker diff "$id" | sed -n 's/^A //p' | sort |
             grep -Ev '^/(dev|etc|run|tmp|root/[.].*|(usr/)?sbin/docker-init|var/(cache|lib/(nginx|php)|lock|log|run|tmp))(/|$)|/(__pycache__|[.]?cache|logs?|tmp)(/|$)|[.](log|pid|sock)$' |
             head -n 200 | tag layer "$(docker container inspect --format '{{.Name}}' "$id")"

@@ -3,11 +3,13 @@
 use super::compose::{Config, Container, Mount, Project, Service};
 use super::images::{Kind, kind_of};
 use super::plan::{Fate, Job, Plan, Purpose};
-use super::survey::{Survey, is_within};
+use super::redis::{self, Saving};
+use super::survey::Survey;
 use std::net::Ipv4Addr;
 use stead_proto::features::database::bridge::{Bridged, DIRECTORIES, Network, Product};
 use stead_proto::features::database::spec::Installation;
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::site::values::is_within;
 
 /// Mounts of the system, for a project that does not run. The survey names the others.
 const SYSTEM_MOUNTS: &str =
@@ -115,9 +117,13 @@ impl Part<'_> {
             Kind::Database(product) => return self.add_database(plan, survey, *product, routes),
             _ if is_cache => Fate::Cache,
             Kind::Memcached => Fate::Cache,
-            Kind::Redis => Fate::Uncovered(format!(
-                "stead cannot copy Redis. If the site can lose its data, add --cache {name}"
-            )),
+            Kind::Redis => match self.redis_fate(plan, survey) {
+                Ok((path, fate)) => {
+                    plan.add(&path, name, fate);
+                    return false;
+                }
+                Err(fate) => fate,
+            },
             Kind::Unsupported(why) => Fate::Uncovered(why.clone()),
             Kind::Application => {
                 for (mount, path) in mounts.iter().filter(|(mount, _)| !is_setting(mount)) {
@@ -139,6 +145,37 @@ impl Part<'_> {
         false
     }
 
+    /// With the path of its data. The error is the fate of all its volumes.
+    fn redis_fate(&self, plan: &mut Plan, survey: &Survey) -> Result<(String, Fate), Fate> {
+        let uncovered = |why: &str| redis::uncovered(self.name, why);
+        let directory = match Saving::of(self.service) {
+            Saving::In(directory) => directory,
+            Saving::Nothing => return Err(Fate::Cache),
+            Saving::Foreign(option) => {
+                return Err(uncovered(&format!("stead cannot copy a Redis with {option}")));
+            }
+        };
+        let mount = self
+            .mounts(survey)
+            .into_iter()
+            .find(|(mount, _)| mount.target.trim_end_matches('/') == directory);
+        let (_, path) =
+            mount.ok_or_else(|| uncovered(&format!("the Compose file names no volume for {directory}")))?;
+        let path = survey.real(&path.map_err(uncovered)?).to_owned();
+        if survey.containers_of(self.project, self.name).count() > 1
+            || self.container.is_some_and(|container| !container.is_running())
+        {
+            return Err(uncovered("it must run, in one container"));
+        }
+        let fate = redis::fate(plan, survey, self.name, &path, JobTarget::Container(self.container_name()));
+        Ok((path, fate))
+    }
+
+    fn container_name(&self) -> String {
+        self.container
+            .map_or(format!("{}-{}-1", self.project.name, self.name), |container| container.name().into())
+    }
+
     fn add_database(&self, plan: &mut Plan, survey: &Survey, product: Product, routes: &[String]) -> bool {
         let (name, mounts) = (self.name, self.mounts(survey));
         let named = self
@@ -152,7 +189,7 @@ impl Part<'_> {
         };
         let mount = mounts
             .iter()
-            .filter(|(mount, _)| is_within(data, &mount.target))
+            .filter(|(mount, _)| is_within(data, mount.target.trim_end_matches('/')))
             .max_by_key(|(mount, _)| mount.target.len());
         let path = mount
             .and_then(|(_, path)| path.as_deref().ok())
@@ -182,9 +219,7 @@ impl Part<'_> {
         if !self.service.ports.is_empty() {
             plan.notes.push(format!("{name} will no longer publish its port. Programs on the server then reach it at its `port` on 127.0.0.1."));
         }
-        let container = self
-            .container
-            .map_or(format!("{}-{name}-1", self.project.name), |container| container.name().into());
+        let container = self.container_name();
         plan.add(&path, name, Fate::Database(Installation::Bridged(Bridged { container, product, network })));
         true
     }

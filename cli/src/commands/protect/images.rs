@@ -6,12 +6,12 @@ use stead_proto::features::database::bridge::Product;
 /// The official images, and those that are built on them.
 const POSTGRES: &str = "postgres postgis/postgis imresamu/postgis pgvector/pgvector ankane/pgvector timescale/timescaledb \
                         tensorchord/pgvecto-rs tensorchord/vchord-postgres pgautoupgrade/pgautoupgrade groonga/pgroonga";
-const CACHES: &str = "redis valkey keydb dragonfly redis-stack";
+const REDIS: &str = "redis valkey redis-stack";
 /// Words in the names of images whose data no copy of files can follow.
 const OTHER_STORES: &str = "postgres postgresql postgis timescaledb spilo mariadb mysql percona mssql mongo mongodb ferretdb clickhouse \
     elasticsearch opensearch solr meilisearch typesense manticore vespa qdrant weaviate chroma milvus rabbitmq kafka redpanda zookeeper \
     nats pulsar cassandra scylla couchdb couchbase neo4j memgraph falkordb arangodb surrealdb rethinkdb cockroach influxdb questdb \
-    prometheus victoria loki tempo etcd consul vault openbao minio garage seaweedfs rustfs edgedb gel libsql kvrocks";
+    prometheus victoria loki tempo etcd consul vault openbao minio garage seaweedfs rustfs edgedb gel libsql kvrocks keydb dragonfly";
 /// Where such stores are mounted in an image of another name.
 const STORE_PATHS: &str =
     "/var/lib/postgresql /var/lib/mysql /data/db /var/lib/clickhouse /var/lib/rabbitmq /var/opt/gitlab";
@@ -23,7 +23,7 @@ const OWN_OPTIONS: [&str; 7] =
 pub(super) enum Kind {
     Application,
     Database(Product),
-    /// Redis and its like. The operator knows whether it is only a cache.
+    /// Or Valkey.
     Redis,
     /// It keeps nothing on a disk.
     Memcached,
@@ -69,7 +69,7 @@ pub(super) fn kind_of(service: &Service, container: Option<&Container>) -> Kind 
         service.volumes.iter().any(|mount| STORE_PATHS.split(' ').any(|path| mount.target.starts_with(path)));
     match last {
         "memcached" => Kind::Memcached,
-        _ if is_named(CACHES) => Kind::Redis,
+        _ if is_named(REDIS) => Kind::Redis,
         _ if is_named(OTHER_STORES) || has_store => {
             Kind::Unsupported(format!("stead cannot copy the store of {name}"))
         }

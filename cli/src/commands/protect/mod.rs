@@ -7,6 +7,7 @@
 //! **Invariant.** Nothing is changed before the operator has seen what is not covered. From then on site.toml decides, so he
 //! can edit it, and run the same command again.
 
+mod certbot;
 mod compose;
 mod containers;
 mod images;
@@ -15,6 +16,8 @@ mod output;
 mod overrides;
 mod plan;
 mod questions;
+mod redis;
+mod runner;
 mod site_text;
 mod stages;
 mod steps;
@@ -35,12 +38,13 @@ use clap::Args;
 use output::{Protected, Shown};
 use overrides::Managed;
 use plan::{Fate, Plan};
+use runner::{AGAIN, Runner};
 use site_text::{HEADER, TOKEN_FILE};
 use stages::Stage;
 use std::path::PathBuf;
 use std::time::Instant;
 use stead_deploy::servers::{self, Host, Ssh, application};
-use steps::{AGAIN, Server, Steps};
+use steps::{Server, Steps};
 use survey::Survey;
 
 const PASSWORD_FILE: &str = "backup.password";
@@ -63,7 +67,8 @@ covered.
 Examples:
   stead protect root@old --check      # what would I lose today? Changes nothing
   stead protect root@old --standby root@new --witness root@tiny
-  stead protect root@old --standby root@new --witness root@tiny --dns cloudflare --cache redis --yes")]
+  stead protect root@old --standby root@new --witness root@tiny --dns cloudflare --cache redis --yes
+  stead protect root@new --standby root@old --replace     # old was lost, and is empty now")]
 pub(super) struct ProtectArgs {
     /// The ssh destination of the server that has the site; NAME= sets its name
     #[arg(value_name = "[NAME=]DESTINATION")]
@@ -72,8 +77,11 @@ pub(super) struct ProtectArgs {
     #[arg(long, value_name = "[NAME=]DESTINATION", required_unless_present = "check")]
     standby: Option<String>,
     /// A tiny server that votes, and keeps the DNS token and a backup
-    #[arg(long, value_name = "[NAME=]DESTINATION", required_unless_present = "check")]
+    #[arg(long, value_name = "[NAME=]DESTINATION", required_unless_present_any = ["check", "replace"])]
     witness: Option<String>,
+    /// The standby takes the place of a lost server with its name, in a site that is protected already
+    #[arg(long, conflicts_with_all = ["check", "witness"])]
+    replace: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     check: bool,
@@ -104,9 +112,9 @@ pub(super) struct ProtectArgs {
     /// The directory for your key and the mesh's files [default: ~/.config/stead/mesh]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// The program to install [default: this one]
-    #[arg(long, value_name = "FILE")]
-    program: Option<String>,
+    /// The program to install; one for each architecture [default: this release]
+    #[arg(long = "program", value_name = "FILE")]
+    programs: Vec<String>,
     /// The ssh command
     #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
     ssh: String,
@@ -140,7 +148,7 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         Some(standby) => Some(examine(args, standby).await?),
         None => None,
     };
-    let (false, Some(standby), Some(witness)) = (args.check, &standby, &args.witness) else {
+    let (false, Some(standby)) = (args.check, &standby) else {
         return check(args, output, &first.survey, standby.as_ref());
     };
     let directory = args.out.clone().map_or_else(default_directory, Ok)?;
@@ -151,17 +159,33 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         )
     };
     let reached = if context.exists() { stage_of(&open()?).await? } else { None };
-    let file = site_file(args, [&first, standby], witness, context.exists()).await?;
+    let file = match &args.witness {
+        Some(witness) => site_file(args, [&first, standby], witness, context.exists()).await?,
+        None => site_to_keep(args, [&first, standby], reached, &open).await?,
+    };
     let variables = [("STEAD_CONTEXT", context.to_string_lossy().into()), ("STEAD_SSH", args.ssh.clone())];
-    let steps = Steps { first: &first, standby, file: &file, path: &args.site, variables };
-    if reached.is_none() {
-        let mut words = vec![args.server.clone()];
-        words.extend(args.standby.iter().cloned().chain(["--witness".into(), witness.clone()]));
-        words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
-        words.extend(args.program.iter().flat_map(|program| ["--program".into(), program.clone()]));
-        steps.deploy(&words).await?;
-    }
-    let ready = steps.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await?;
+    let steps = Steps { first: &first, standby, file: &file, path: &args.site, runner: Runner { variables } };
+    let mut words = match &args.witness {
+        Some(witness) => Vec::from_iter(
+            [&args.server]
+                .into_iter()
+                .chain(&args.standby)
+                .cloned()
+                .chain(["--witness".into(), witness.clone()]),
+        ),
+        None => Vec::from_iter(args.standby.iter().cloned().chain(["--replace".into()])),
+    };
+    words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
+    words.extend(args.programs.iter().flat_map(|program| ["--program".into(), program.clone()]));
+    let ready = if args.replace {
+        steps.deploy(&words, Stage::Whole).await?;
+        Some(steps.fill_standby(&open()?).await?)
+    } else {
+        if reached.is_none() {
+            steps.deploy(&words, Stage::Mesh).await?;
+        }
+        steps.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await?
+    };
     let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
     output.document(
         &Protected { site, finished: ready.is_some(), ready: ready == Some(true), took_ms },
@@ -192,14 +216,16 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
     let reading = async {
         let mut host = Host::connect(ssh, &destination).await?;
-        if servers::Survey::of(&host).await?.needs_sudo() {
+        let system = servers::Survey::of(&host).await?;
+        if system.needs_sudo() {
             host.use_sudo();
         }
-        application::survey(&host).await.map(|said| (host, said))
+        application::survey(&host).await.map(|said| (host, said, system.runs_stead()))
     };
     let read = progress::during(&format!("reading what runs on {destination}"), reading).await;
-    let (host, said) = read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
-    Ok(Server { name, host, survey: Survey::parse(&said)? })
+    let (host, said, runs_stead) =
+        read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
+    Ok(Server { name, host, runs_stead, survey: Survey::parse(&said)? })
 }
 
 fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
@@ -208,6 +234,7 @@ fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Pla
     let mut plan = Plan::default();
     containers::add(&mut plan, survey, caches, &routes);
     native::add(&mut plan, survey, standby, caches);
+    plan.add_certificates(survey);
     plan.finish();
     let unknown = caches
         .iter()
@@ -270,6 +297,50 @@ async fn stage_of(session: &Session) -> Result<Option<Stage>, Failure> {
     })
 }
 
+/// For --replace: the operator's file, once he has agreed to give the old server up.
+async fn site_to_keep(
+    args: &ProtectArgs,
+    [first, standby]: [&Server; 2],
+    reached: Option<Stage>,
+    open: &impl Fn() -> Result<Session, Failure>,
+) -> Result<SiteFile, Failure> {
+    let refused = |why: String| Err(Failure::Usage(format!("{why}. Nothing was changed.")));
+    if reached != Some(Stage::Whole) {
+        return refused("--replace needs a mesh that answers, and that `stead protect` has finished".into());
+    }
+    let (file, answers) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, open()?.ask().await);
+    let mesh = Agreement::of(&answers);
+    let state = settled_state(&mesh)?;
+    let holder = state.site.endpoints.keys().find_map(|name| mesh.holding(name).holder);
+    if file.site != state.site {
+        return refused(format!(
+            "the mesh has another site than {}: see `stead site show`",
+            args.site.display()
+        ));
+    }
+    if holder.map(|holder| state.name_of(holder)).as_deref() != Some(first.name.as_str()) {
+        return refused(format!("{} does not serve the site. Name the holder first", first.name));
+    }
+    let specs = state.site.databases.values().map(|spec| &spec.on);
+    if !specs.chain(state.site.files.values().map(|spec| &spec.on)).all(|on| on.contains(&standby.name)) {
+        return refused(format!(
+            "the site has no server {}. Write the lost one's name, as in NAME=DESTINATION",
+            standby.name
+        ));
+    }
+    let plan = plan_for(&first.survey, None, &[]);
+    // An interrupted run has begun to fill it.
+    if let Some(reason) = unfit(&plan, &first.survey, &standby.survey).first().filter(|_| !standby.runs_stead)
+    {
+        return refused(reason.trim_end_matches('.').into());
+    }
+    let question = format!(
+        "The old {} will be removed for good, and the new one gets the site from {}. Visitors wait during the drill.",
+        standby.name, first.name
+    );
+    confirm(&question, args.yes).await.map(|()| file)
+}
+
 /// The file of an earlier run, or else a new one to which the operator has agreed.
 async fn site_file(
     args: &ProtectArgs,
@@ -313,6 +384,12 @@ async fn site_file(
     };
     choices.reload = questions::reload(&Managed::all(&first.survey, &parse(&choices)?.site));
     let file = parse(&choices)?;
+    if site_text::ordered(&plan, &choices).count() < plan.certificates.len() {
+        note(&format!(
+            "warning: certbot keeps each certificate with a name outside {}. Run `stead sync` after its renewals.",
+            choices.zone
+        ));
+    }
     let packages = Vec::from_iter(&plan.release.packages);
     let installs = if packages.is_empty() {
         String::new()

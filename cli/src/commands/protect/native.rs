@@ -1,9 +1,11 @@
 //! Adds what runs outside containers to the plan: units, packages, their directories, and cron jobs.
 
 use super::plan::{Fate, Job, Plan, Purpose};
-use super::survey::{Survey, Unit, is_within};
+use super::redis;
+use super::survey::{Survey, Unit};
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::site::values::is_within;
 
 const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
 /// Beginnings of the names of units that every server has for itself.
@@ -11,6 +13,7 @@ const SYSTEM_UNITS: &str = "systemd- dbus ssh cron getty@ serial-getty@ console-
     fail2ban crowdsec ufw firewalld postfix exim4 chrony ntp unattended- qemu- cloud- droplet- do-agent snap polkit udisks multipathd irqbalance \
     networkd- NetworkManager ModemManager ifup@ dhcpcd unbound dnsmasq tailscaled wg-quick@ packagekit auditd acpid haveged uuidd smartmontools \
     mdmonitor open-vm-tools vgauth amazon-ssm google- apache-htcacheclean memcached";
+const REDIS_UNITS: &str = "redis valkey";
 const STORE_UNITS: &str =
     "mongod rabbitmq elasticsearch opensearch meilisearch influx clickhouse couchdb minio dovecot";
 /// Beginnings of the names of packages that fit only their own machine, or that stead installs itself.
@@ -19,7 +22,10 @@ const SYSTEM_PACKAGES: &str = "linux- grub shim- firmware- cloud- qemu- open-vm-
 
 /// `standby` is unknown in a check.
 pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, caches: &[String]) {
-    for unit in &survey.units {
+    // What becomes of Redis depends on the application.
+    let (redis, others): (Vec<_>, Vec<_>) =
+        survey.units.iter().partition(|unit| begins_with_any(&unit.name, REDIS_UNITS));
+    for unit in others.into_iter().chain(redis) {
         add_unit(plan, survey, unit, caches);
     }
     for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
@@ -78,13 +84,7 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
             return plan.obstacles.push(format!("Disable {name} with `systemctl disable {name}`. stead starts the containers, on one server only."));
         }
         _ if is_cache => plan.add(name, stem, Fate::Cache),
-        _ if begins_with_any(name, "redis valkey") => {
-            plan.leave(
-                name,
-                stem,
-                format!("stead cannot copy Redis. If the site can lose its data, add --cache {stem}"),
-            );
-        }
+        _ if begins_with_any(name, REDIS_UNITS) => add_redis(plan, survey, name, stem),
         _ if begins_with_any(name, STORE_UNITS) => {
             return plan.leave(name, stem, "stead cannot copy this store");
         }
@@ -109,11 +109,25 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
     for (_, path) in survey.uses.iter().filter(|(user, _)| user == name) {
         let is_of_root = survey.places.get(survey.real(path)).is_none_or(|facts| facts.owner == 0);
         plan.add_path(survey, path, stem, if is_of_root { Purpose::Settings } else { Purpose::Data });
-        if path == "/etc/letsencrypt" {
-            plan.notes.push(
-                "certbot's renewals reach the standby only by `stead sync`. Let stead renew the certificate instead: see docs/certificates.md.".into(),
-            );
-        }
+    }
+}
+
+fn add_redis(plan: &mut Plan, survey: &Survey, unit: &str, name: &str) {
+    let product = name.split('-').next().unwrap_or(name);
+    let (directory, job) = (format!("/var/lib/{product}"), JobTarget::Unit(unit.into()));
+    let fate = if plan.front().is_none() {
+        redis::uncovered(name, "the application runs on both servers, and Redis could run on only one")
+    } else if name.ends_with("-server") && survey.places.contains_key(&directory) {
+        redis::fate(plan, survey, name, &directory, job.clone())
+    } else {
+        redis::uncovered(name, "stead has not found its data")
+    };
+    if fate.is_backed_up() {
+        plan.add(&directory, name, fate);
+        plan.add(&format!("/etc/{product}"), name, Fate::Release);
+        plan.jobs.push(Job { name: product.into(), target: job, rank: 0 });
+    } else {
+        plan.add(unit, name, fate);
     }
 }
 

@@ -34,7 +34,7 @@ struct Place {
     used_by: String,
     /// `null` if it was not measured.
     bytes: Option<u64>,
-    /// `database`, `sqlite`, `directory`, `release`, `cache` or `uncovered`.
+    /// `database`, `sqlite`, `redis`, `directory`, `release`, `cache` or `uncovered`.
     fate: &'static str,
     /// Why it is `uncovered`.
     why: Option<String>,
@@ -66,6 +66,7 @@ impl Shown {
             let (fate, why) = match &place.fate {
                 Fate::Database(_) => ("database", None),
                 Fate::Sqlite { .. } => ("sqlite", None),
+                Fate::Redis { .. } => ("redis", None),
                 Fate::Directory { .. } => ("directory", None),
                 Fate::Release => ("release", None),
                 Fate::Cache => ("cache", None),
@@ -94,6 +95,7 @@ impl Shown {
             let how = match *fate {
                 "database" => "follows with every commit; backed up",
                 "sqlite" | "directory" => "follows within seconds; backed up",
+                "redis" => "follows as it is saved; backed up",
                 "release" => "copied by `stead sync`",
                 "cache" => "a cache; not copied",
                 _ => "NOT COVERED",

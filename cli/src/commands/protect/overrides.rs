@@ -2,6 +2,7 @@
 //!
 //! It follows from site.toml, so it fits a file that the operator has edited.
 
+use super::certbot::Served;
 use super::compose::{Config, Project, Service};
 use super::survey::Survey;
 use serde_json::{Value, json};
@@ -21,6 +22,8 @@ pub(super) struct Managed<'a> {
     pub(super) databases: Vec<(&'a str, &'a Name, &'a Bridged)>,
     /// The services that run on the holder.
     pub(super) jobs: BTreeSet<&'a str>,
+    /// Services, each with the mount of a certificate.
+    certificates: Vec<(&'a str, String)>,
 }
 
 impl<'a> Managed<'a> {
@@ -39,7 +42,12 @@ impl<'a> Managed<'a> {
                 if let JobTarget::Container(name) = target { service_of(name) } else { None }
             });
             let databases = site.databases.iter().filter_map(database).collect();
-            Some(Self { project, config: project.config.as_ref().ok()?, databases, jobs: jobs.collect() })
+            let certificates = Served::in_site(survey, site).into_iter().filter_map(|(own, served)| {
+                let JobTarget::Container(name) = &served.server else { return None };
+                Some((service_of(name)?, format!("{own}:{}:ro", served.mount_point())))
+            });
+            let (config, certificates) = (project.config.as_ref().ok()?, certificates.collect());
+            Some(Self { project, config, databases, jobs: jobs.collect(), certificates })
         };
         survey.projects.iter().filter_map(of).filter(|managed| managed.services().next().is_some()).collect()
     }
@@ -104,6 +112,9 @@ impl<'a> Managed<'a> {
                 hosts.extend(names.map(|host| format!("{host}:{}", bridged.network.gateway())));
             }
         }
+        let mounts =
+            Vec::from_iter(self.certificates.iter().filter(|(of, _)| *of == name).map(|(_, mount)| mount));
+        keys.extend((!mounts.is_empty()).then(|| ("volumes", json!(mounts).to_string())));
         keys.extend((!hosts.is_empty()).then(|| ("extra_hosts", json!(hosts).to_string())));
         keys.extend(
             (networks.len() > service.networks.len())

@@ -3,14 +3,15 @@
 //! **Invariant.** Every place that the survey has found is in [`Plan::places`] once, or lies in one that is copied as a whole.
 //! What stead does not know how to copy is named as not covered.
 
-use super::survey::{Survey, is_within};
+use super::certbot::Served;
+use super::survey::{Lineage, Survey};
 use std::collections::BTreeSet;
 use stead_proto::features::database::spec::{Engine, Installation};
 use stead_proto::features::files::spec::may_belong_to_root;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
-use stead_proto::limits::{BACKUPS_MAX, DATABASES_MAX, FILES_MAX};
-use stead_proto::site::values::is_plain_path;
+use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX};
+use stead_proto::site::values::{is_plain_path, is_within};
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -27,6 +28,8 @@ pub(super) struct Plan {
     pub(super) open: BTreeSet<String>,
     pub(super) ssh_port: Option<u16>,
     pub(super) names: BTreeSet<String>,
+    /// Those of certbot that stead can order instead.
+    pub(super) certificates: Vec<Served>,
     /// What the operator must change first.
     pub(super) obstacles: Vec<String>,
     /// What he should know.
@@ -50,6 +53,10 @@ pub(super) enum Fate {
     },
     Sqlite {
         is_of_root: bool,
+    },
+    Redis {
+        is_of_root: bool,
+        job: JobTarget,
     },
     /// Code and settings, which `stead sync` copies.
     Release,
@@ -102,7 +109,11 @@ impl Plan {
         let is_file = facts.map_or(path.rsplit('/').next().is_some_and(|name| name.contains('.')), |facts| {
             !facts.is_directory
         });
-        let is_release = is_file || purpose == Purpose::Settings || facts.is_some_and(|facts| facts.has_code);
+        // certbot's files are links, which only a release has.
+        let is_release = is_file
+            || purpose == Purpose::Settings
+            || facts.is_some_and(|facts| facts.has_code)
+            || survey.certbot.iter().any(|lineage| lineage.directory == path);
         let inner = |other: &&String| *other != path && is_within(other, path);
         let data = Vec::from_iter(
             survey.places.keys().filter(inner).filter(|_| facts.is_some_and(|facts| facts.has_code)),
@@ -158,6 +169,18 @@ impl Plan {
         }
     }
 
+    pub(super) fn add_certificates(&mut self, survey: &Survey) {
+        self.certificates = Served::all(survey);
+        self.certificates.truncate(CERTIFICATES_MAX);
+        for Lineage { name, .. } in &survey.certbot {
+            self.notes.push(if self.certificates.iter().any(|served| served.lineage.name == *name) {
+                format!("stead will order the certificate {name} on each server, and show it to the web server in place of certbot's.")
+            } else {
+                format!("certbot's renewals of {name} reach the standby only by `stead sync`. See docs/certificates.md for a better way.")
+            });
+        }
+    }
+
     /// Drops what another place covers, and leaves out what a site has no room for. Databases come first.
     pub(super) fn finish(&mut self) {
         let outer = |fate: fn(&Fate) -> bool| {
@@ -172,7 +195,11 @@ impl Plan {
         self.places.retain(|place| match place.fate {
             Fate::Directory { .. } => !is_below(&place.path, &directories),
             Fate::Release => !is_below(&place.path, &directories) && !is_below(&place.path, &releases),
-            Fate::Database(_) | Fate::Sqlite { .. } | Fate::Cache | Fate::Uncovered(_) => true,
+            Fate::Database(_)
+            | Fate::Sqlite { .. }
+            | Fate::Redis { .. }
+            | Fate::Cache
+            | Fate::Uncovered(_) => true,
         });
         self.places.sort_by_key(|place| place.fate.order());
         let (mut engines, mut count) = (Vec::new(), 0);
@@ -196,7 +223,7 @@ impl Plan {
         }
         self.places.sort_by_key(|place| place.fate.order());
         if self.ports.is_empty() {
-            self.obstacles.push("Nothing serves visitors on port 80 or 443. For other ports, write site.toml yourself: see docs/quickstart.md.".into());
+            self.obstacles.push("Nothing serves visitors on port 80 or 443. For other ports, write site.toml yourself: see docs/deploy.md.".into());
         }
     }
 
@@ -209,13 +236,13 @@ impl Plan {
 impl Fate {
     /// Whether it has a section of its own, and a backup.
     pub(super) const fn is_backed_up(&self) -> bool {
-        matches!(self, Self::Database(_) | Self::Directory { .. } | Self::Sqlite { .. })
+        matches!(self, Self::Database(_) | Self::Directory { .. } | Self::Sqlite { .. } | Self::Redis { .. })
     }
 
     const fn order(&self) -> u8 {
         match self {
             Self::Database(_) => 0,
-            Self::Sqlite { .. } => 1,
+            Self::Sqlite { .. } | Self::Redis { .. } => 1,
             Self::Directory { .. } => 2,
             Self::Release => 3,
             Self::Cache => 4,

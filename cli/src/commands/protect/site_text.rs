@@ -1,12 +1,14 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
+use super::certbot::Served;
 use super::plan::{Fate, Plan};
-use super::survey::is_within;
 use crate::features::database::section::keys_of;
 use crate::site_file::toml_text::{Lines, list, quoted};
 use std::collections::BTreeSet;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::limits::NAME_BYTES_MAX;
+use stead_proto::site::values::is_within;
+use stead_proto::site::{Reload, dns};
 
 /// The first line, by which a later run knows the file.
 pub(super) const HEADER: &str = "# Written by `stead protect`. After a change, run `stead apply` with this file. See docs/site-toml.md.\n";
@@ -34,6 +36,8 @@ pub(super) struct Choices {
 struct Text {
     text: String,
     names: BTreeSet<String>,
+    /// Each with the name of its service.
+    jobs: Vec<(JobTarget, String)>,
 }
 
 pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
@@ -45,6 +49,7 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         "tokens",
         &[("on", quoted(witness))],
     );
+    text.certificates(plan, choices);
     text.data(plan, choices);
     text.release(plan, choices);
     if let Some(webhook) = &choices.webhook {
@@ -67,6 +72,13 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         &[("allow", allow)],
     );
     text.text
+}
+
+/// The DNS token is for one zone.
+pub(super) fn ordered<'a>(plan: &'a Plan, choices: &'a Choices) -> impl Iterator<Item = &'a Served> {
+    plan.certificates
+        .iter()
+        .filter(|served| served.lineage.names.iter().all(|name| dns::is_within(name, &choices.zone)))
 }
 
 impl Text {
@@ -104,6 +116,7 @@ impl Text {
                 needed.insert(0, name.clone());
             }
             self.section(std::mem::take(&mut comment), &format!("service.{name}"), &keys);
+            self.jobs.push((job.target.clone(), name));
         }
         needed
     }
@@ -133,6 +146,26 @@ impl Text {
         );
     }
 
+    fn certificates(&mut self, plan: &Plan, choices: &Choices) {
+        for served in ordered(plan, choices) {
+            let mut keys = vec![("names", list(&Vec::from_iter(served.lineage.names.iter().cloned())))];
+            if let Some(roots) = served.ca_root_file() {
+                keys.extend([("ca", quoted(&served.lineage.ca)), ("ca_root_file", quoted(roots))]);
+            }
+            keys.push((
+                "reload",
+                match served.reload() {
+                    Reload::Unit(unit) => format!("{{ unit = {} }}", quoted(&unit)),
+                    Reload::Command(words) => format!("{{ command = {} }}", list(&words)),
+                },
+            ));
+            let name = self.name("certificate", &served.lineage.name);
+            let comment =
+                format!("Each server orders its own. The web server sees it at {}.", served.mount_point());
+            self.section(&comment, &format!("certificate.{name}"), &keys);
+        }
+    }
+
     fn data(&mut self, plan: &Plan, choices: &Choices) {
         let [first, standby, witness] = choices.servers.clone();
         let (on, mut ports) = (("on", list(&[first, standby.clone()])), FIRST_DATABASE_PORT..);
@@ -150,9 +183,17 @@ impl Text {
                 let is_directory = matches!(place.fate, Fate::Directory { .. });
                 let is_of_root = matches!(
                     place.fate,
-                    Fate::Directory { is_of_root: true } | Fate::Sqlite { is_of_root: true }
+                    Fate::Directory { is_of_root: true }
+                        | Fate::Sqlite { is_of_root: true }
+                        | Fate::Redis { is_of_root: true, .. }
                 );
-                keys.push((if is_directory { "path" } else { "sqlite" }, quoted(&place.path)));
+                if let Fate::Redis { job, .. } = &place.fate {
+                    let service = self.jobs.iter().find(|(target, _)| target == job);
+                    keys.push(("redis", quoted(&place.path)));
+                    keys.extend(service.map(|(_, name)| ("service", quoted(name))));
+                } else {
+                    keys.push((if is_directory { "path" } else { "sqlite" }, quoted(&place.path)));
+                }
                 keys.extend(is_of_root.then(|| ("root", "true".into())));
                 // A directory may be empty.
                 proof += if is_directory { ", least = 0" } else { "" };
@@ -179,7 +220,8 @@ impl Text {
         let is_inside = |path: &str| paths(true).any(|outer| is_within(path, &outer.path));
         // The release leaves out shared files by itself.
         let own = paths(false).filter(|place| {
-            !matches!(place.fate, Fate::Directory { .. } | Fate::Sqlite { .. }) && is_inside(&place.path)
+            !matches!(place.fate, Fate::Directory { .. } | Fate::Sqlite { .. } | Fate::Redis { .. })
+                && is_inside(&place.path)
         });
         let ignore = own.flat_map(|place| {
             [place.path.clone()]
@@ -188,7 +230,12 @@ impl Text {
         });
         let lists = [
             ("paths", Vec::from_iter(paths(true).map(|place| place.path.clone()))),
-            ("ignore", ignore.collect()),
+            (
+                "ignore",
+                Vec::from_iter(BTreeSet::from_iter(
+                    ignore.chain(ordered(plan, choices).flat_map(Served::renewed_paths)),
+                )),
+            ),
             ("packages", plan.release.packages.iter().cloned().collect()),
             ("units", plan.release.units.iter().cloned().collect()),
             ("images", plan.release.images.iter().cloned().collect()),

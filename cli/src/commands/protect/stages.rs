@@ -6,6 +6,7 @@
 use super::site_text::HEADER;
 use crate::site_file::write;
 use crate::view::unfinished::{PROTECT_SITE, is_interim};
+use stead_proto::features::files::spec::FilesKind;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::PagesSpec;
 use stead_proto::site::Site;
@@ -56,6 +57,11 @@ impl Stage {
             return site;
         }
         site.backups.clear();
+        // The standby has no web server yet, and no container is a job.
+        site.certificates.values_mut().for_each(|certificate| certificate.reload = None);
+        for (_, redis) in site.files.extract_if(.., |_, spec| matches!(spec.kind, FilesKind::Redis { .. })) {
+            site.release.iter_mut().for_each(|release| _ = release.ignore.insert(redis.path.clone()));
+        }
         site.pages = site
             .endpoints
             .keys()

@@ -2,44 +2,48 @@
 //!
 //! **Invariant.** Each step can be repeated, and the site keeps running if the command ends at any point.
 
+use super::certbot::Served;
 use super::containers::volume_path;
 use super::overrides::Managed;
+use super::runner::{AGAIN, Runner, wait};
 use super::site_text::ENDPOINT;
 use super::stages::Stage;
 use super::survey::Survey;
 use crate::agreement::Agreement;
-use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
 use crate::exit::{Exit, Failure};
 use crate::features::database::view::databases;
 use crate::output::note;
 use crate::site_file::SiteFile;
 use crate::{progress, view};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
-use stead_deploy::servers::ssh::quoted;
 use stead_deploy::servers::{Host, RemoteError, application};
 use stead_proto::features::backup::BackupSeen;
+use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::spec::Engine;
+use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
+use stead_proto::report::Report;
 use stead_proto::site::Site;
-use tokio::process::Command;
+use stead_proto::site::values::{is_plain_path, is_within};
 
 /// For a restart of a database, or of a service.
 const SOON: Duration = Duration::from_secs(120);
 /// A primary that is not on the holder goes there after ten minutes.
 const RETURNED_WITHIN: Duration = Duration::from_secs(720);
+/// A DNS service may take minutes to publish a challenge.
+const ORDERED_WITHIN: Duration = Duration::from_secs(600);
 /// For the first copy of all data. The same command waits again.
 const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
 /// The agent's sandbox makes these read-only.
 const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
-pub(super) const AGAIN: &str = "Run the same command again to go on.";
 
 pub(super) struct Server {
     pub(super) name: Name,
     pub(super) host: Host,
+    pub(super) runs_stead: bool,
     pub(super) survey: Survey,
 }
 
@@ -48,15 +52,16 @@ pub(super) struct Steps<'a> {
     pub(super) standby: &'a Server,
     pub(super) file: &'a SiteFile,
     pub(super) path: &'a Path,
-    /// The variables that tell each command the mesh and the ssh command.
-    pub(super) variables: [(&'static str, String); 2],
+    pub(super) runner: Runner,
 }
 
 impl Steps<'_> {
     /// `servers` are the arguments of `stead deploy` that name them.
-    pub(super) async fn deploy(&self, servers: &[String]) -> Result<(), Failure> {
+    pub(super) async fn deploy(&self, servers: &[String], stage: Stage) -> Result<(), Failure> {
         heading(1, "Install stead beside the running site");
-        for server in [self.first, self.standby] {
+        for server in
+            [self.first, self.standby].into_iter().filter(|server| stage == Stage::Mesh || !server.runs_stead)
+        {
             let directories = self.sandboxed();
             if !directories.is_empty() {
                 application::open_sandbox(&server.host, &Vec::from_iter(directories))
@@ -73,11 +78,12 @@ impl Steps<'_> {
                 .await
                 .map_err(failed)?;
         }
-        let (site, servers) = (self.interim_file(Stage::Mesh)?, servers.iter().map(String::as_str));
-        let words =
-            Vec::from_iter(["deploy"].into_iter().chain(servers).chain(["--site", site.path(), "--yes"]));
+        let interim = (stage == Stage::Mesh).then(|| self.interim_file(stage)).transpose()?;
+        let (own, servers) = (self.path.to_string_lossy(), servers.iter().map(String::as_str));
+        let site = interim.as_ref().map_or(&*own, InterimFile::path);
+        let words = Vec::from_iter(["deploy"].into_iter().chain(servers).chain(["--site", site, "--yes"]));
         // The standby lacks the application, which is something left to do.
-        self.stead(&words, &[Exit::Degraded]).await.map(drop)
+        self.runner.stead(&words, &[Exit::Degraded]).await.map(drop)
     }
 
     /// Goes on after the stage that the mesh has `reached`. Returns whether the site can be left alone; `None` if a step waits for the operator.
@@ -98,54 +104,62 @@ impl Steps<'_> {
         self.prove_backups(session).await?;
         heading(6, "Add the standby to the domain, and turn the firewall on");
         if reached < Stage::Whole {
-            self.stead(&["sync", "--yes"], &[]).await?;
-            self.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
+            self.runner.stead(&["sync", "--yes"], &[]).await?;
+            self.runner.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
         }
-        self.wait(session, SOON, "the mesh is healthy", is_healthy).await?;
-        // The drill leaves out a database that is still on its way, as after an interrupted drill.
-        self.wait(
-            session,
-            RETURNED_WITHIN,
-            "the databases are back on the holder (up to 10 minutes)",
-            |mesh| {
-                let is_holder =
-                    |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
-                let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
-                records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
-            },
-        )
+        self.drill(session).await.map(Some)
+    }
+
+    /// Gives a new standby what the steps 2, 4 and 5 gave the first one. Returns whether the site can be left alone.
+    pub(super) async fn fill_standby(&self, session: &Session) -> Result<bool, Failure> {
+        self.copy_release_and_files(session, Stage::Whole).await?;
+        self.copy_databases(session, Stage::Whole).await?;
+        self.prove_backups(session).await?;
+        self.drill(session).await
+    }
+
+    /// The last two steps.
+    async fn drill(&self, session: &Session) -> Result<bool, Failure> {
+        wait(session, SOON, "the mesh is healthy", is_healthy).await?;
+        // The drill refuses a database that is still on its way, as after an interrupted drill.
+        wait(session, RETURNED_WITHIN, "the databases are back on the holder (up to 10 minutes)", |mesh| {
+            let is_holder =
+                |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
+            let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
+            records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
+        })
         .await?;
         heading(7, "Move the site to the standby and back");
-        self.stead(&["drill", ENDPOINT], &[]).await?;
-        // The application may still be starting on the first server.
-        self.wait(session, SOON, "the mesh is healthy", is_healthy).await?;
+        self.runner.stead(&["drill", ENDPOINT], &[]).await?;
+        // The holder repeats its checks of the pages.
+        wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         heading(8, "Check whether the site can run without you");
-        Ok(Some(self.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok))
+        Ok(self.runner.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok)
     }
 
     async fn copy_release_and_files(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
         heading(2, "Copy the code and the files to the standby");
         let standby = self.standby;
         self.drain(session, true).await?;
+        self.wait_for_certificates(session).await?;
         for managed in self.projects() {
-            let file = managed.project.override_file();
-            application::write_override(&self.first.host, &file, &managed.text()).await.map_err(failed)?;
+            if reached < Stage::Whole {
+                let file = managed.project.override_file();
+                application::write_override(&self.first.host, &file, &managed.text())
+                    .await
+                    .map_err(failed)?;
+            }
             self.make_volumes_and_networks(&managed).await.map_err(failed)?;
         }
+        self.mount_certificates().await.map_err(failed)?;
+        if reached == Stage::Whole && !self.projects().is_empty() {
+            // This sync makes the containers too.
+            let shared = Vec::from_iter(self.site().files.values().map(|spec| spec.directory()));
+            let volumes = shared.into_iter().filter(|path| is_within(path, &self.first.survey.docker_root));
+            application::mark_as_used(&standby.host, &Vec::from_iter(volumes)).await.map_err(failed)?;
+        }
         self.apply(Stage::Copies, reached).await?;
-        self.stead(&["sync", "--yes"], &[]).await?;
-        let has_files = |mesh: &Agreement<'_>| {
-            let report = mesh
-                .state()
-                .and_then(|state| mesh.recent_report_of(state.member_named(standby.name.as_str())?.id));
-            let has = |name| {
-                report
-                    .and_then(|report| report.files.get(name))
-                    .is_some_and(|seen| seen.waiting == 0 && seen.has_all(2))
-            };
-            self.site().files.keys().all(has)
-        };
-        self.wait(session, COPIED_WITHIN, "the standby has all files", has_files).await?;
+        self.copy_files(session).await?;
         // Only now: Docker fills an empty volume with the image's files, which would then reach the first server.
         let create = Vec::from_iter(
             self.projects().iter().map(|managed| managed.project.command("create", managed.services())),
@@ -156,6 +170,56 @@ impl Steps<'_> {
         )
         .await
         .map_err(failed)
+    }
+
+    /// The sync gives each directory its owner. The mesh's site tells which there are so far.
+    async fn copy_files(&self, session: &Session) -> Result<(), Failure> {
+        // A sync refuses a source whose new checks have not passed yet.
+        let is_served = |mesh: &Agreement<'_>| {
+            let both = mesh.state().zip(report_of(mesh, self.first));
+            both.is_some_and(|(state, report)| {
+                state.site.endpoints.keys().all(|name| report.serves_visitors(&state.site, name))
+            })
+        };
+        wait(session, SOON, "the first server passes its checks", is_served).await?;
+        self.runner.stead(&["sync", "--yes"], &[]).await?;
+        let has_files = |mesh: &Agreement<'_>| {
+            let seen = |name| report_of(mesh, self.standby)?.files.get(name);
+            let mut names = mesh.state().into_iter().flat_map(|state| state.site.files.keys());
+            names.all(|name| seen(name).is_some_and(|seen| seen.waiting == 0 && seen.has_all(2)))
+        };
+        wait(session, COPIED_WITHIN, "the standby has all files", has_files).await
+    }
+
+    async fn wait_for_certificates(&self, session: &Session) -> Result<(), Failure> {
+        let has_all = |report: &Report| {
+            let ready = report.certificates.iter().filter(|seen| {
+                seen.expires_unix_s.is_some()
+                    && !matches!(seen.condition, Condition::Pending | Condition::Missing)
+            });
+            ready.count() == self.site().certificates.len()
+        };
+        let have_all = |mesh: &Agreement<'_>| {
+            [self.first, self.standby].iter().all(|server| report_of(mesh, server).is_some_and(has_all))
+        };
+        wait(session, ORDERED_WITHIN, "both servers have their certificates", have_all).await
+    }
+
+    /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
+    async fn mount_certificates(&self) -> Result<(), RemoteError> {
+        let mut units = BTreeMap::<String, Vec<_>>::new();
+        for (own, served) in Served::in_site(&self.first.survey, self.site()) {
+            for server in [self.first, self.standby] {
+                application::stand_in_for_certbot(&server.host, &own, &served.live()).await?;
+            }
+            if let JobTarget::Unit(unit) = &served.server {
+                units.entry(unit.clone()).or_default().push((own, served.mount_point()));
+            }
+        }
+        for (unit, mounts) in units {
+            application::mount_in_unit(&self.first.host, &unit, &mounts).await?;
+        }
+        Ok(())
     }
 
     /// Docker would give a volume that it finds there to root.
@@ -199,28 +263,31 @@ impl Steps<'_> {
         };
         // The agent has then written what the container needs at its start.
         let is_expected = |mesh: &Agreement<'_>| {
-            let report = mesh
-                .state()
-                .and_then(|state| mesh.recent_report_of(state.member_named(self.first.name.as_str())?.id));
+            let report = report_of(mesh, self.first);
             self.site()
                 .databases
                 .keys()
                 .all(|name| report.is_some_and(|report| report.database(name).is_some()))
         };
-        self.wait(session, SOON, "the agent looks for the databases", is_expected).await?;
+        wait(session, SOON, "the agent looks for the databases", is_expected).await?;
         up(|managed| managed.databases.iter().map(|(service, ..)| *service).collect()).await?;
         let are_served = |mesh: &Agreement<'_>| {
             databases(mesh)
                 .iter()
                 .all(|database| database.servers.iter().any(|server| server.state == "primary"))
         };
-        self.wait(session, SOON, "the databases are served", are_served).await?;
+        wait(session, SOON, "the databases are served", are_served).await?;
         up(|managed| managed.jobs.iter().copied().collect()).await
     }
 
     async fn copy_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
         heading(4, "Copy the databases to the standby");
         self.apply(Stage::Standby, reached).await?;
+        if reached < Stage::Whole
+            && self.site().files.values().any(|spec| self.site().redis_of(spec).is_some())
+        {
+            self.copy_files(session).await?;
+        }
         self.drain(session, false).await?;
         let has_copy = |mesh: &Agreement<'_>, name: &Name| {
             databases(mesh).iter().any(|database| {
@@ -232,12 +299,13 @@ impl Steps<'_> {
         {
             // Its package has made an empty database there.
             if !has_copy(&Agreement::of(&session.ask().await), name) {
-                self.stead(&["database", "replace", name.as_str(), "--on", self.standby.name.as_str()], &[])
+                self.runner
+                    .stead(&["database", "replace", name.as_str(), "--on", self.standby.name.as_str()], &[])
                     .await?;
             }
         }
         let are_copied = |mesh: &Agreement<'_>| self.site().databases.keys().all(|name| has_copy(mesh, name));
-        self.wait(session, COPIED_WITHIN, "the standby has all databases", are_copied).await
+        wait(session, COPIED_WITHIN, "the standby has all databases", are_copied).await
     }
 
     /// The agents make and prove the first ones by themselves.
@@ -253,10 +321,10 @@ impl Steps<'_> {
                 is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
             })
         };
-        self.wait(session, COPIED_WITHIN, "the backups are proven", have_ended).await?;
+        wait(session, COPIED_WITHIN, "the backups are proven", have_ended).await?;
         for name in names() {
             if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
-                self.stead(&["backup", "run", name.as_str(), "--prove"], &[]).await?;
+                self.runner.stead(&["backup", "run", name.as_str(), "--prove"], &[]).await?;
             }
         }
         Ok(())
@@ -292,7 +360,7 @@ impl Steps<'_> {
         let standing =
             Agreement::of(&answers).state().and_then(|state| Some(state.member_named(name)?.standing));
         if (standing == Some(stead_proto::roster::Standing::Drained)) != is_wanted {
-            self.stead(&[if is_wanted { "drain" } else { "undrain" }, name], &[]).await?;
+            self.runner.stead(&[if is_wanted { "drain" } else { "undrain" }, name], &[]).await?;
         }
         Ok(())
     }
@@ -300,67 +368,11 @@ impl Steps<'_> {
     async fn apply(&self, stage: Stage, reached: Stage) -> Result<(), Failure> {
         if reached < stage {
             // The standby is not meant to pass the checks yet.
-            self.stead(&["apply", self.interim_file(stage)?.path(), "--yes", "--allow-failing-checks"], &[])
+            self.runner
+                .stead(&["apply", self.interim_file(stage)?.path(), "--yes", "--allow-failing-checks"], &[])
                 .await?;
         }
         Ok(())
-    }
-
-    async fn wait(
-        &self,
-        session: &Session,
-        within: Duration,
-        what: &str,
-        is_so: impl Fn(&Agreement<'_>) -> bool,
-    ) -> Result<(), Failure> {
-        let waiting = format!("waiting until {what}");
-        let is_reached = tokio::select! {
-            is_reached = until_within(session, within, &waiting, |mesh| mesh.state().is_some() && is_so(mesh)) => is_reached,
-            _ = tokio::signal::ctrl_c() => return Err(Failure::Failed(format!("interrupted. {AGAIN}"))),
-        };
-        if is_reached {
-            return Ok(());
-        }
-        let advice = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
-        Err(Failure::Failed(format!("gave up {waiting}:\n- {advice}\nCorrect that. {AGAIN}")))
-    }
-
-    /// Runs a command, which gets Ctrl-C too and cleans up by itself. Its output is no part of this command's result.
-    async fn stead(&self, words: &[&str], also_fine: &[Exit]) -> Result<Exit, Failure> {
-        let is_plain = |word: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@=:".contains(c));
-        let line = Vec::from_iter(
-            words.iter().map(|word| if is_plain(word) { (*word).into() } else { quoted(word) }),
-        )
-        .join(" ");
-        note(&format!("$ stead {line}"));
-        let running = async {
-            let mut command = Command::new(std::env::current_exe()?);
-            let mut output = std::pin::pin!(
-                command.args(words).envs(self.variables.clone()).stdin(Stdio::null()).output()
-            );
-            tokio::select! {
-                biased;
-                _ = tokio::signal::ctrl_c() => output.await.map(|output| (output, true)),
-                output = &mut output => output.map(|output| (output, false)),
-            }
-        };
-        let ended = progress::during("running", running).await;
-        let (output, is_interrupted) =
-            ended.map_err(|error| Failure::Failed(format!("cannot run stead: {error}")))?;
-        let exit =
-            [Exit::Ok].iter().chain(also_fine).find(|exit| Some(exit.code().into()) == output.status.code());
-        // The others advise the operator to do what the next steps do.
-        let is_shown = exit.is_none() || matches!(words.first(), Some(&("drill" | "away")));
-        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-        said.lines()
-            .filter(|line| is_shown || (line.starts_with("warning:") && !line.contains("health check")))
-            .for_each(note);
-        if is_interrupted {
-            return Err(Failure::Failed(format!("interrupted. {AGAIN}")));
-        }
-        exit.copied().ok_or_else(|| {
-            Failure::Failed(format!("`stead {line}` did not succeed. Correct what it says above. {AGAIN}"))
-        })
     }
 
     /// Beside the operator's file, where `deploy` and `apply` look for secrets.
@@ -386,10 +398,8 @@ impl Steps<'_> {
         all.extend(settings.into_iter().filter(|(_, is_mysql)| has_mysqld(*is_mysql)).map(|(path, _)| path));
         let outer = all.clone();
         all.retain(|path| {
-            let is_below = |other: &&str| other != path && super::survey::is_within(path, other);
-            READ_ONLY.iter().any(is_below)
-                && !outer.iter().any(is_below)
-                && stead_proto::site::values::is_plain_path(path)
+            let is_below = |other: &&str| other != path && is_within(path, other);
+            READ_ONLY.iter().any(is_below) && !outer.iter().any(is_below) && is_plain_path(path)
         });
         all
     }
@@ -416,6 +426,10 @@ impl Drop for InterimFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.0);
     }
+}
+
+fn report_of<'a>(mesh: &'a Agreement<'_>, server: &Server) -> Option<&'a Report> {
+    mesh.recent_report_of(mesh.state()?.member_named(server.name.as_str())?.id)
 }
 
 fn is_healthy(mesh: &Agreement<'_>) -> bool {

@@ -28,6 +28,8 @@ pub(super) struct Survey {
     pub(super) images: BTreeMap<String, String>,
     /// By container: files that it has written outside its volumes.
     pub(super) layers: BTreeMap<String, Vec<String>>,
+    /// By container: the name of its first process.
+    pub(super) programs: BTreeMap<String, String>,
     /// Mounts that belong to the system, such as Docker's socket.
     pub(super) system_paths: BTreeSet<String>,
     /// Volumes with data that no container uses.
@@ -51,6 +53,19 @@ pub(super) struct Survey {
     pub(super) sqlite: BTreeMap<String, u32>,
     /// Files of other stores, and files that a program keeps open for writing.
     pub(super) stores: BTreeSet<String>,
+    pub(super) certbot: Vec<Lineage>,
+}
+
+/// One of certbot's certificates.
+#[derive(Clone, Debug)]
+pub(super) struct Lineage {
+    /// Such as `/etc/letsencrypt`.
+    pub(super) directory: String,
+    /// Its name below `live`.
+    pub(super) name: String,
+    /// The URL of the ACME directory.
+    pub(super) ca: String,
+    pub(super) names: BTreeSet<String>,
 }
 
 /// About a file, or a directory and all below it.
@@ -124,7 +139,7 @@ impl Survey {
                 self.listeners.push(Listener { is_tcp, is_public: !is_local, port, unit: unit.into() });
             }
             ["name", name] => _ = self.names.insert(name.to_lowercase()),
-            ["docker", root, _] => self.docker_root = root.into(),
+            ["docker", root] => self.docker_root = root.into(),
             ["project", name, directory, is_loaded, config, ref options @ ..] => {
                 self.projects.push(Project::new(name, directory, is_loaded == "1", config, options));
             }
@@ -132,6 +147,9 @@ impl Survey {
             ["image", name, id] => _ = self.images.insert(name.into(), id.into()),
             ["layer", container, path] => {
                 self.layers.entry(container.trim_start_matches('/').into()).or_default().push(path.into());
+            }
+            ["program", container, name] => {
+                _ = self.programs.insert(container.trim_start_matches('/').into(), name.into())
             }
             ["system-path", path] => _ = self.system_paths.insert(path.into()),
             ["unused", path] => self.unused.push(path.into()),
@@ -162,6 +180,15 @@ impl Survey {
             ["link", path, real] => _ = self.links.insert(path.into(), real.into()),
             ["sqlite", path, owner] => _ = self.sqlite.insert(path.into(), owner.parse().ok()?),
             ["store", path] => _ = self.stores.insert(path.into()),
+            ["certbot", directory, name, ca, ref names @ ..] => {
+                let names = names.iter().map(|name| name.to_lowercase()).collect();
+                self.certbot.push(Lineage {
+                    directory: directory.into(),
+                    name: name.into(),
+                    ca: ca.into(),
+                    names,
+                });
+            }
             _ => return None,
         }
         Some(())
@@ -179,9 +206,4 @@ impl Survey {
     ) -> impl Iterator<Item = &'a Container> {
         self.containers.iter().filter(move |container| container.service_in(&project.name) == Some(service))
     }
-}
-
-/// Also if both are the same.
-pub(super) fn is_within(path: &str, directory: &str) -> bool {
-    std::path::Path::new(path).starts_with(directory)
 }

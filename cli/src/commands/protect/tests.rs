@@ -40,15 +40,40 @@ fn what_stead_cannot_copy_is_named() {
 }
 
 #[test]
-fn redis_is_covered_only_as_a_declared_cache_and_its_files_stay_out_of_the_release() {
+fn redis_follows_unless_it_is_a_cache_and_its_files_stay_out_of_the_release() {
     let mut config = shop();
     config["services"]["redis"] = json!({ "image": "redis:7", "volumes": [{ "type": "bind", "source": "/srv/shop/redis", "target": "/data" }] });
-    let (survey, plan) = planned(&config, "");
-    assert_eq!(plan.uncovered().count(), 1);
+    let (survey, plan) = planned(&config, "place|/srv/shop/redis|d|999|0|1|4|0");
+    let site = site_of(&plan).site;
+    assert_eq!(Vec::from_iter(site.files.values().filter_map(|spec| site.redis_of(spec))).len(), 1);
+    let interim = SiteFile::parse("interim", &Stage::Copies.text(&site)).unwrap().site;
     let plan = plan_for(&survey, None, &["redis".into()]);
     assert!(plan.uncovered().next().is_none() && plan.obstacles.is_empty());
-    assert!(site_of(&plan).site.release.unwrap().ignore.contains("/srv/shop/redis"));
+    for site in [interim, site_of(&plan).site] {
+        assert!(site.release.unwrap().ignore.contains("/srv/shop/redis") && site.files.len() == 1);
+    }
     assert!(plan_for(&survey, None, &["rediss".into()]).obstacles[0].contains("no service"));
+    for facts in ["999|0|0|4|0", "999|1|1|4|0"] {
+        assert_eq!(planned(&config, &format!("place|/srv/shop/redis|d|{facts}")).1.uncovered().count(), 1);
+    }
+}
+
+#[test]
+fn stead_orders_a_certificate_of_certbot_only_for_a_known_web_server_and_in_its_zone() {
+    let native = "unit|nginx.service|0|nginx.service|nginx\nuses|nginx.service|/etc/letsencrypt\nplace|/etc/letsencrypt|d|0|0|9|40|0";
+    let ordered = |server: &str, names: &str| {
+        let lineage =
+            format!("certbot|/etc/letsencrypt|www|https://acme-v02.api.letsencrypt.org/directory|{names}");
+        let (survey, plan) = planned(&shop(), &format!("{server}\n{lineage}"));
+        let site = site_of(&plan).site;
+        let ignores = site.release.as_ref().unwrap().ignore.contains("/etc/letsencrypt/archive/www");
+        let mounts = certbot::Served::in_site(&survey, &site).into_iter();
+        (Vec::from_iter(mounts.map(|(own, served)| format!("{own}:{}", served.mount_point()))), ignores)
+    };
+    let mount = "/etc/stead/certificates/www:/etc/letsencrypt/live/www".to_owned();
+    assert_eq!(ordered(native, "example.org|www.example.org"), (vec![mount], true));
+    assert_eq!(ordered(native, "www.example.org|example.com"), (vec![], false));
+    assert_eq!(ordered("", "www.example.org"), (vec![], false));
 }
 
 #[test]
@@ -163,7 +188,7 @@ fn planned(config: &Value, lines: &str) -> (Survey, Plan) {
         )
     });
     let survey = survey(&format!(
-        "system|debian 13|x86_64|9\ndocker|/var/lib/docker|2\nproject|shop|/srv/shop|1|{config}|--file|/srv/shop/compose.yaml
+        "system|debian 13|x86_64|9\ndocker|/var/lib/docker\nproject|shop|/srv/shop|1|{config}|--file|/srv/shop/compose.yaml
          {}place|{VOLUMES}/shop_uploads/_data|d|0|0|3|2000|0\n{lines}",
         String::from_iter(services)
     ));
