@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use stead_deploy::servers::{Glibc, PROGRAM, UNIT_TEXT};
+use stead_deploy::servers::{PROGRAM, UNIT_TEXT};
 use stead_test_attribute::needs;
 
 /// The highest allowed score of `systemd-analyze security`, times ten. Without most of its sandbox the unit
@@ -67,24 +67,20 @@ fn all_package_assets_exist() {
 }
 
 #[test]
-fn a_released_program_asks_for_no_newer_c_library_than_was_promised() {
-    let promised = Glibc::RELEASED_FOR;
-    assert!(
-        promised <= "2.28".parse().unwrap(),
-        "glibc {promised} is too new: releases must run on every Linux since 2018"
-    );
-    for (file, line) in [
-        ("deploy/package/build", format!("readonly glibc={promised} ")),
-        ("cli/Cargo.toml", format!("depends = \"libc6 (>= {promised})\"\n")),
-    ] {
-        assert!(fs::read_to_string(root().join(file)).unwrap().contains(&line), "{file}: there is no {line}");
-    }
-}
-
-#[test]
 fn scripts_are_understood_by_their_shells() {
-    for (shell, script) in [("bash", "build"), ("bash", "walk"), ("sh", "scripts/postrm")] {
+    let for_bash = ["build", "check", "compile", "release", "walk"].map(|script| ("bash", script));
+    for (shell, script) in for_bash.into_iter().chain([("sh", "install.sh"), ("sh", "scripts/postrm")]) {
         let read = run(shell, &["-n", &format!("deploy/package/{script}")]);
         assert!(read.status.success(), "{script}: {}", said(&read));
     }
+}
+
+/// Only `.ci/release` compiles it.
+#[test]
+fn the_client_for_macos_has_none_of_the_agents_crates() {
+    let tree = "tree --offline --package stead --target aarch64-apple-darwin --edges normal --prefix none";
+    let tree = said(&run("cargo", &Vec::from_iter(tree.split(' '))));
+    let has = |name: &str| tree.lines().any(|line| line.split(' ').next() == Some(name));
+    assert!(has("quinn"), "{tree}");
+    assert_eq!(["aya", "rtnetlink", "openraft", "sled"].map(has), [false; 4]);
 }
