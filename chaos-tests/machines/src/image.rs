@@ -23,15 +23,22 @@ pub(crate) struct Image {
     packages: &'static str,
     /// Whether apt can install them. Otherwise they are installed.
     are_offered: bool,
+    /// Packages of conda-forge, in /opt/conda.
+    from_conda: &'static str,
 }
 
 impl Image {
     pub(crate) const fn with(name: &'static str, packages: &'static str) -> Self {
-        Self { name, packages, are_offered: false }
+        Self { name, packages, are_offered: false, from_conda: "" }
     }
 
     pub(crate) const fn offering(name: &'static str, packages: &'static str) -> Self {
-        Self { name, packages, are_offered: true }
+        Self { name, packages, are_offered: true, from_conda: "" }
+    }
+
+    /// For programs that Debian lacks. It needs `micromamba`.
+    pub(crate) const fn and_from_conda(self, from_conda: &'static str) -> Self {
+        Self { from_conda, ..self }
     }
 }
 
@@ -80,7 +87,8 @@ impl Images {
             self.make(&SERVER)?;
         }
         let addition = if image.are_offered { OFFER_PACKAGES } else { ADD_PACKAGES };
-        let (root, recipe) = (self.root(image), [MAKE_SERVER, addition, image.packages].concat());
+        let (root, recipe) =
+            (self.root(image), [MAKE_SERVER, addition, image.packages, image.from_conda].concat());
         // Written last, so an interrupted image is made again.
         let made_from = root.with_extension("recipe");
         if fs::read_to_string(&made_from).is_ok_and(|old| old == recipe) {
@@ -96,6 +104,13 @@ impl Images {
         script.env("SUITE", self.debian.suite()).env("PACKAGES", image.packages);
         script.env("ROOT", &root).env("SERVER", self.root(&SERVER));
         output_of(&mut script).with_context(|| format!("cannot make {title}"))?;
+        if !image.from_conda.is_empty() {
+            let mut conda = bash(
+                r#"micromamba create --yes --always-copy --prefix "$ROOT/opt/conda" --channel conda-forge $PACKAGES"#,
+            );
+            output_of(conda.env("ROOT", &root).env("PACKAGES", image.from_conda))
+                .with_context(|| format!("cannot make {title}"))?;
+        }
         fs::write(&made_from, recipe)?;
         println!("made it in {} s", begun.elapsed().as_secs());
         Ok(())

@@ -151,15 +151,20 @@ fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyh
     match text {
         Some(text) => curl.args([
             "--data",
-            &format!("{}{text}", site.form),
-            &format!("https://{HOST}{}", site.form_path),
+            &if site.api_login.is_empty() {
+                format!("{}{text}", site.form)
+            } else {
+                format!(r#"{{"{}":"{text}"}}"#, site.form)
+            },
+            &format!("https://{}{HOST}{}", site.api_login, site.form_path),
         ]),
         None => curl.arg(format!("https://{HOST}/")),
     };
     let printed = output_of(&mut curl)?;
     let (page, last_line) = printed.rsplit_once('\n').context("curl prints a last line")?;
     let (status, server) = last_line.split_once(' ').context("curl prints a status")?;
-    ensure!(status == if text.is_some() { "302" } else { "200" }, "status {status} from {server:?}");
+    let written = if site.api_login.is_empty() { "302" } else { "201" };
+    ensure!(status == if text.is_some() { written } else { "200" }, "status {status} from {server:?}");
     ensure!(text.is_some() || page.contains(site.title), "{server:?} serves another page");
     Ok(server.into())
 }

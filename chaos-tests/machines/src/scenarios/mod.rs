@@ -1,5 +1,6 @@
 //! The scenarios. To add one, write a function that fails if stead does not do what its manual says, and list it here.
 
+mod by_hand;
 mod data;
 mod domains;
 mod everyday;
@@ -8,7 +9,6 @@ mod jobs;
 mod mistakes;
 mod outages;
 mod protect;
-mod readme;
 mod recovery;
 mod release;
 mod sqlite;
@@ -20,6 +20,7 @@ use crate::image::{Debian, Image, SERVER};
 use crate::laptop;
 use crate::sites::{SHOP, THREE_APPLICATIONS, WORDPRESS};
 use crate::world::World;
+use protect::cases;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
@@ -49,9 +50,17 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "readme",
         about: "The README's commands beside a running blog; then its server loses power",
         on: BOTH,
+        images: cases::BLOG_IMAGES,
+        needs: &[],
+        play: protect::follow_readme,
+    },
+    Scenario {
+        name: "by-hand",
+        about: "The same with `stead deploy` and a site.toml from the examples",
+        on: BOTH,
         images: WITH_WORDPRESS,
         needs: &[],
-        play: readme::play,
+        play: by_hand::play,
     },
     Scenario {
         name: "wordpress",
@@ -184,36 +193,57 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     ),
     on_trixie(
         "protect-compose-shop",
-        "`stead protect` for Django, PostgreSQL and SQLite in Compose",
-        protect::COMPOSE_SHOP_IMAGES,
-        |world| protect::play(world, &protect::COMPOSE_SHOP_CASE),
+        "`stead protect` for Django, Celery, PostgreSQL, Redis and SQLite in Compose",
+        cases::COMPOSE_IMAGES,
+        |world| protect::play(world, &cases::COMPOSE_SHOP),
     ),
     on_trixie(
         "protect-compose-blog",
         "The same for WordPress and MariaDB in Compose",
-        protect::COMPOSE_BLOG_IMAGES,
-        |world| protect::play(world, &protect::COMPOSE_BLOG_CASE),
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::play(world, &cases::COMPOSE_BLOG),
     ),
-    on_trixie("protect-blog", "The same for Debian's WordPress", protect::BLOG_IMAGES, |world| {
-        protect::play(world, &protect::BLOG_CASE)
+    on_trixie(
+        "protect-compose-wiki",
+        "The same for MediaWiki and MySQL in Compose",
+        cases::COMPOSE_IMAGES,
+        |world| protect::play(world, &cases::COMPOSE_WIKI),
+    ),
+    on_trixie(
+        "protect-compose-feeds",
+        "The same for Miniflux and PostgreSQL behind Traefik",
+        cases::COMPOSE_IMAGES,
+        |world| protect::play(world, &cases::COMPOSE_FEEDS),
+    ),
+    on_trixie("protect-blog", "The same for Debian's WordPress", cases::BLOG_IMAGES, |world| {
+        protect::play(world, &cases::BLOG)
     }),
     on_trixie(
         "protect-shop",
-        "The same for Django and PostgreSQL behind Caddy",
-        protect::SHOP_IMAGES,
-        |world| protect::play(world, &protect::SHOP_CASE),
+        "The same for Django, PostgreSQL and Redis behind Caddy",
+        cases::SHOP_IMAGES,
+        |world| protect::play(world, &cases::SHOP),
     ),
-    on_trixie("protect-wiki", "The same for MediaWiki on Apache", protect::WIKI_IMAGES, |world| {
-        protect::play(world, &protect::WIKI_CASE)
+    on_trixie("protect-wiki", "The same for MediaWiki on Apache", cases::WIKI_IMAGES, |world| {
+        protect::play(world, &cases::WIKI)
     }),
-    on_trixie("protect-notes", "The same for four SQLite databases", protect::NOTES_IMAGES, |world| {
-        protect::play(world, &protect::NOTES_CASE)
-    }),
+    on_trixie(
+        "protect-notes",
+        "The same for four SQLite databases and certbot",
+        cases::NOTES_IMAGES,
+        |world| protect::play(world, &cases::NOTES),
+    ),
     on_trixie(
         "protect-interrupted",
         "Ctrl-C in each step of `stead protect`",
-        protect::COMPOSE_BLOG_IMAGES,
-        |world| protect::interrupt(world, &protect::COMPOSE_BLOG_CASE),
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::interrupt(world, &cases::COMPOSE_BLOG),
+    ),
+    on_trixie(
+        "protect-replaced",
+        "`stead protect --replace` gives the shop in Compose a new server",
+        cases::COMPOSE_IMAGES,
+        |world| protect::replace(world, &cases::COMPOSE_SHOP),
     ),
     on_trixie(
         "live-check",

@@ -1,20 +1,10 @@
-# Django and a worker on PostgreSQL. The database's image has BusyBox in place of GNU's programs, as Alpine's has.
-for applet in $(postgres/usr/bin/busybox --list); do ln -s busybox "postgres/usr/bin/$applet" 2> /dev/null || true; done
-version=$(ls postgres/usr/lib/postgresql)
-owner=$(grep ^postgres: postgres/etc/passwd | cut -d : -f 3,4)
-install -d -o "${owner%:*}" -g "${owner#*:}" postgres/run/postgresql postgres/var/lib/postgresql/data
-image postgres "ENV PATH=/usr/local/bin:/usr/bin:/usr/lib/postgresql/$version/bin PG_MAJOR=$version PGDATA=/var/lib/postgresql/data" \
-    'VOLUME /var/lib/postgresql/data' 'STOPSIGNAL SIGINT' << 'END'
-chmod 700 "$PGDATA"
-if [ ! -s "$PGDATA/PG_VERSION" ]; then
-    echo "$POSTGRES_PASSWORD" > /tmp/password
-    gosu postgres initdb --username "$POSTGRES_USER" --pwfile /tmp/password --encoding UTF8 --auth trust
-    echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
-    echo "listen_addresses = '*'" >> "$PGDATA/postgresql.conf"
-    echo 'create table orders (id bigserial primary key, text text not null)' | gosu postgres postgres --single postgres
-fi
-exec gosu postgres postgres
-END
+# Django and Celery, on PostgreSQL and Redis. certbot has made the certificate.
+postgres_image
+
+ln -s dash redis/usr/bin/sh 2> /dev/null || true
+owner=$(grep ^redis: redis/etc/passwd | cut -d : -f 3,4)
+install -d -o "${owner%:*}" -g "${owner#*:}" redis/data
+image redis 'VOLUME /data' 'WORKDIR /data' <<< 'umask 077; exec gosu redis "$@"'
 
 install -d -o www-data -g www-data shop/app shop/uploads
 cat > shop/app/settings.py << 'END'
@@ -48,9 +38,23 @@ def order(request):
 
 urlpatterns = [path("", front_page), path("order", order)]
 END
+cat > shop/app/jobs.py << 'END'
+import socket
+from celery import Celery
+from django.db import connection
+
+app = Celery(broker="redis://redis")
+app.conf.beat_schedule = {"tick": {"task": "jobs.tick", "schedule": 0.5}}
+
+@app.task
+def tick():
+    with connection.cursor() as cursor:
+        cursor.execute("insert into ticks (server) values (%s)", [socket.gethostname()])
+END
 ln -s dash shop/usr/bin/sh 2> /dev/null || true
 image shop 'WORKDIR /app' 'ENV DJANGO_SETTINGS_MODULE=settings PYTHONDONTWRITEBYTECODE=1' <<< 'exec "$@"'
 
+order_by_certbot /root/shop/certbot
 project /root/shop <<< 'location / { proxy_set_header Host $host; proxy_pass http://app:8000; }'
 cd /root/shop
 echo 'PASSWORD=correct-horse' > .env
@@ -66,7 +70,7 @@ services:
     restart: always
     uts: host
     ports: ["80:80", "443:443"]
-    volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro", "./tls:/tls:ro"]
+    volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro", "./certbot:/etc/letsencrypt:ro"]
     depends_on: [app]
   app:
     <<: *shop
@@ -75,9 +79,14 @@ services:
     volumes: ["uploads:/uploads"]
   worker:
     <<: *shop
-    init: true
-    command: [sh, -c, "echo started >> /state/starts; exec sleep infinity"]
+    uts: host
+    command: [sh, -c, "echo started >> /state/starts; exec python3 -m celery --app jobs worker --pool solo --beat --schedule /tmp/beat"]
     volumes: ["./state:/state"]
+  redis:
+    image: redis
+    restart: always
+    command: [redis-server, --appendonly, "yes", --protected-mode, "no"]
+    volumes: ["queue:/data"]
   debug:
     <<: *shop
     profiles: [debug]
@@ -85,10 +94,14 @@ services:
     image: postgres
     restart: always
     ports: ["5432:5432"]
-    environment: { POSTGRES_USER: shop, POSTGRES_PASSWORD: "${PASSWORD}" }
+    environment:
+      POSTGRES_USER: shop
+      POSTGRES_PASSWORD: "${PASSWORD}"
+      TABLES: create table orders (id bigserial primary key, text text not null); create table ticks (id bigserial, server text)
     volumes: ["db:/var/lib/postgresql/data"]
 volumes:
   db:
+  queue:
   uploads:
 END
 docker compose up --detach

@@ -17,6 +17,10 @@ pub(crate) struct Site {
     pub(crate) form_path: &'static str,
     /// The form's data, up to that text.
     pub(crate) form: &'static str,
+    /// `USER:PASSWORD@`, if he writes to an API instead. `form` is then the key of a JSON object.
+    pub(crate) api_login: &'static str,
+    /// Commands on the laptop: one logs a user in, and one succeeds while he is. Empty if the site has no users.
+    pub(crate) session: [&'static str; 2],
     /// Prints the texts that a server has in its database, one per line.
     pub(crate) list_writes: &'static str,
     /// Prints the systemd unit of its database.
@@ -37,6 +41,8 @@ pub(crate) const WORDPRESS: Site = Site {
     title: "Hello world!",
     form_path: "/wp-comments-post.php",
     form: "comment_post_ID=1&author=Ann&email=ann@example.org&comment=",
+    api_login: "",
+    session: ["browse wp-login.php -d 'log=me&pwd=blog'", "browse wp-admin/profile.php | grep -c 'Log Out'"],
     list_writes: "mariadb --skip-column-names wordpress --execute 'select comment_content from wp_comments'",
     database_unit: "echo mariadb.service",
     use_relay: "sed -i \"s/'localhost'/'127.0.0.1:6432'/\" /etc/wordpress/config-www.example.org.php; systemctl reload 'php*-fpm.service'",
@@ -59,14 +65,17 @@ pub(crate) const SHOP: Site = Site {
     title: "orders so far",
     form_path: "/order",
     form: "text=",
+    api_login: "",
+    session: ["", ""],
     list_writes: "cd /; runuser -u postgres -- psql --tuples-only --no-align shop --command 'select text from orders'",
     database_unit: "echo postgresql@$(ls /etc/postgresql)-main.service",
     use_relay: "sed -i s/5432/6432/ /srv/shop/settings.py; systemctl reload shop",
     uploads: "/srv/shop/uploads",
 };
 
+/// It has Redis too.
 pub(crate) const SHOP_BEHIND_CADDY: Site = Site {
-    image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn"),
+    image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn redis-server"),
     install: concat!(include_str!("caddy.sh"), include_str!("shop.sh")),
     ..SHOP
 };
@@ -81,6 +90,11 @@ pub(crate) const MEDIAWIKI: Site = Site {
            &wpTextbox1=Hello&title=",
     list_writes: "mariadb --skip-column-names wiki --execute 'select page_title from page'",
     use_relay: "sed -i 's/\"localhost\"/\"127.0.0.1:6432\"/' /etc/mediawiki/LocalSettings.php; systemctl reload apache2",
+    session: [
+        r#"token=$(browse 'api.php?action=query&meta=tokens&type=login&format=json' | grep -o '[0-9a-f]\{32,\}')
+        browse api.php -d "action=clientlogin&username=Owner&password=a-long-password&loginreturnurl=https://a/&logintoken=$token%2B%5C""#,
+        "browse 'api.php?action=query&meta=userinfo&format=json' | grep -c Owner",
+    ],
     uploads: "/var/lib/mediawiki/images",
     ..WORDPRESS
 };
@@ -96,12 +110,22 @@ pub(crate) const NOTES: Site = Site {
     ..SHOP
 };
 
-const DOCKER: Image = Image::with("compose", "docker.io docker-cli docker-compose sqlite3");
+pub(crate) const NOTES_WITH_CERTBOT: Site = Site {
+    image: Image::with("notes", "nginx gunicorn sqlite3 certbot"),
+    install: concat!(
+        include_str!("certbot.sh"),
+        "order_by_certbot /etc/letsencrypt\n",
+        include_str!("notes.sh")
+    ),
+    ..NOTES
+};
+
+const DOCKER: Image = Image::with("compose", "docker.io docker-cli docker-compose sqlite3 certbot");
 
 /// The shop in Compose.
 pub(crate) const COMPOSE_SHOP: Site = Site {
     image: DOCKER,
-    install: concat!(include_str!("compose.sh"), include_str!("compose_shop.sh")),
+    install: concat!(include_str!("certbot.sh"), include_str!("compose.sh"), include_str!("compose_shop.sh")),
     list_writes: "docker exec shop-db-1 psql --username shop --tuples-only --no-align postgres --command 'select text from orders'",
     use_relay: "",
     uploads: "/var/lib/docker/volumes/shop_uploads/_data",
@@ -116,6 +140,33 @@ pub(crate) const COMPOSE_BLOG: Site = Site {
     use_relay: "",
     uploads: "/var/lib/docker/volumes/blog_html/_data/wp-content/uploads",
     ..WORDPRESS
+};
+
+/// The wiki in Compose, on MySQL.
+pub(crate) const COMPOSE_WIKI: Site = Site {
+    image: DOCKER,
+    install: concat!(include_str!("compose.sh"), include_str!("compose_wiki.sh")),
+    list_writes: "docker exec wiki-db-1 mysql -uwiki -pwiki -N wiki --execute 'select page_title from page'",
+    use_relay: "",
+    uploads: "/srv/wiki/images",
+    ..MEDIAWIKI
+};
+
+/// Debian's Miniflux in Compose, on PostgreSQL and behind Traefik. Each text is the title of a category.
+pub(crate) const COMPOSE_FEEDS: Site = Site {
+    install: concat!(include_str!("compose.sh"), include_str!("compose_feeds.sh")),
+    title: "Miniflux",
+    form_path: "/v1/categories",
+    form: "title",
+    api_login: "me:a-long-password@",
+    session: [
+        r#"token=$(browse '' | sed -n 's/.*name="csrf" value="\([^"]*\)".*/\1/p')
+        browse login -d 'username=me&password=a-long-password' --data-urlencode "csrf=$token""#,
+        "browse unread | grep -c /logout",
+    ],
+    list_writes: "docker exec feeds-db-1 psql --username feeds --tuples-only --no-align postgres --command 'select title from categories'",
+    uploads: "/opt/feeds/letsencrypt",
+    ..COMPOSE_SHOP
 };
 
 impl Site {
@@ -149,7 +200,7 @@ impl Site {
     }
 
     pub(crate) fn install_on(&self, laptop: &Laptop, server: &Shell, name: &str) -> anyhow::Result<()> {
-        laptop.shell.run(&format!("scp ca/www.pem ca/www.key {name}:/etc/ssl/"))?;
+        laptop.shell.run(&format!("scp ca/www.pem ca/www.key ca/root.pem {name}:/etc/ssl/"))?;
         server.run(&[include_str!("nginx.sh"), self.install].concat()).map(drop)
     }
 }

@@ -9,8 +9,8 @@ server {
 server {
     listen 443 ssl; listen [::]:443 ssl;
     server_name www.example.org;
-    ssl_certificate /etc/ssl/www.pem;
-    ssl_certificate_key /etc/ssl/www.key;
+    ssl_certificate ${chain:-/etc/ssl/www.pem};
+    ssl_certificate_key ${key:-/etc/ssl/www.key};
     add_header X-Server \$hostname always;
 $(cat)
 }

@@ -1,6 +1,6 @@
 # An application in the shape of Rails 8: each note goes into four SQLite databases, and a file into the uploads.
 
-systemctl disable --now postgresql
+systemctl disable --now postgresql || true
 install -d -o www-data -g www-data /srv/notes /srv/notes/storage /srv/notes/uploads
 cat > /srv/notes/notes.py << 'END'
 import sqlite3

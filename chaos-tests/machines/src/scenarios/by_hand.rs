@@ -1,15 +1,14 @@
-//! The README's block "Deploy it", word for word, against a server that serves a blog.
+//! The first commands of docs/deploy.md, word for word, against a server that serves a blog.
 
 use super::{HOLDER, SERVERS};
-use crate::program::{is_installation, readme_commands};
+use crate::guide::Guide;
 use crate::sites::WORDPRESS;
 use crate::world::World;
 use anyhow::ensure;
 
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let (laptop, mut visitor) = WORDPRESS.boot(world)?;
-    // The installation has run on the host, and the laptop has its result.
-    for line in readme_commands()?.iter().filter(|line| !is_installation(line)) {
+    for line in &Guide::open("docs/deploy.md", "In short")?.next_block()? {
         laptop.enter(line)?;
         if line.contains("# edit it") {
             laptop.name_the_dns_service()?;

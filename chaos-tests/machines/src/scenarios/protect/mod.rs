@@ -1,0 +1,258 @@
+//! `stead protect` puts one running server on two, without a change of the operator's files. Then that server loses power.
+
+pub(super) mod cases;
+
+use super::{HOLDER, SERVERS};
+use crate::host::{bash, output_of, until};
+use crate::image::SERVER;
+use crate::laptop::{Laptop, PATIENCE_SECONDS};
+use crate::machine::Shell;
+use crate::program::{is_installation, readme_commands};
+use crate::sites::NOTES;
+use crate::visitor::Visitor;
+use crate::world::World;
+use anyhow::{bail, ensure};
+use cases::Case;
+use std::time::{Duration, Instant};
+
+const PROTECT: &str =
+    "stead protect root@web1 --standby root@web2 --witness root@tiny --dns rfc2136 --dns-server 10.90.1.2";
+const DNS_SERVICE: &str = "rfc2136 --dns-server 10.90.1.2";
+/// A busy application may take this long by itself.
+const SLOW_PAGE: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const TOOK_MAX: Duration = Duration::from_secs(600);
+/// `browse PATH OPTION…` requests a page with the user's cookies.
+const BROWSE: &str =
+    r#"browse() { curl -sS --cacert ca/trusted.pem -b cookies -c cookies "https://www.example.org/$@"; }"#;
+
+struct Scene {
+    case: &'static Case,
+    laptop: Laptop,
+    visitor: Visitor,
+    web1: Shell,
+    checksums: String,
+}
+
+pub(super) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
+    let mut scene = Scene::boot(world, case)?;
+    let is_fast = scene.protect()?;
+    scene.lose_first_server(world)?;
+    scene.unprotect(world)?;
+    ensure!(is_fast, "`protect` took over {TOOK_MAX:?}, or the visitor waited over {WAIT_MAX:?}");
+    Ok(())
+}
+
+/// The same without the limits on time, and without the return of the first server.
+pub(super) fn follow_readme(world: &mut World) -> anyhow::Result<()> {
+    let mut scene = Scene::boot(world, &cases::BLOG)?;
+    scene.protect()?;
+    scene.laptop.check_firewalls(&SERVERS)?;
+    scene.lose_first_server(world)
+}
+
+/// The first server is lost for good. A new machine takes its place, and then the other one is lost.
+pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
+    let mut scene = Scene::boot(world, case)?;
+    scene.laptop.enter(PROTECT)?;
+    scene.lose_first_server(world)?;
+    let web1 = case.add_standby(world, &scene.laptop, "web1")?;
+    scene.laptop.shell.run("ssh-keygen -R web1 || true")?;
+    scene.laptop.enter("stead protect root@web2 --standby root@web1 --replace")?;
+    scene.visitor.wait_until_served()?;
+    scene.visitor.report("while web1 was replaced");
+    println!("web2 loses power");
+    world.machine("web2")?.lose_power()?;
+    ensure!(scene.visitor.wait_until_served()? == "web1");
+    scene.visitor.report("after the second loss");
+    case.expect_in_redis(&web1, "saved")?;
+    scene.visitor.check_writes(case.site, &web1)
+}
+
+/// Ctrl-C comes a moment after the beginning of each step.
+pub(super) fn interrupt(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
+    let mut scene = Scene::boot(world, case)?;
+    for step in 1..=7 {
+        let said = scene.laptop.shell.run(&format!(
+            "set -m; {PROTECT} --yes > log 2>&1 &
+            until grep -q 'Step {step} of' log || ! kill -0 $!; do sleep 0.1; done
+            sleep 1.5; kill -INT -- -$! || true; ! wait $!; cat log"
+        ))?;
+        print!("{said}");
+        ensure!(
+            said.contains(&format!("Step {step} of")) && !said.contains("a drill has passed"),
+            "step {step} was not interrupted"
+        );
+        scene.visitor.wait_until_served()?;
+        scene.visitor.report(&format!("until Ctrl-C in step {step}"));
+    }
+    let said = scene.laptop.try_to_enter(PROTECT)?.text;
+    ensure!(said.contains("a drill has passed"), "`protect` has not finished");
+    ensure!(said.contains("followed both times"), "the drill has left the database out");
+    scene.lose_first_server(world)
+}
+
+impl Scene {
+    fn boot(world: &mut World, case: &'static Case) -> anyhow::Result<Self> {
+        let (laptop, web1) = (Laptop::boot(world)?, world.add("web1", &case.site.image)?);
+        let (from, to) =
+            (world.images.root(case.packed.0), world.machine("web1")?.root.join("var/tmp/images"));
+        for (name, packages, paths) in case.packed.1 {
+            let mut pack = bash(include_str!("../../sites/pack.sh"));
+            output_of(
+                pack.env("FROM", &from)
+                    .env("TO", to.join(name))
+                    .env("PACKAGES", packages)
+                    .env("PATHS", paths),
+            )?;
+        }
+        case.site.install_on(&laptop, &web1, "web1")?;
+        // The machines' own repository, and the default page of nginx.
+        web1.run("mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; rm -rf /var/www/html")?;
+        if case.packed.1.is_empty() {
+            web1.run(include_str!("../../sites/ticks.sh"))?;
+        }
+        case.add_standby(world, &laptop, "web2")?;
+        world.add("tiny", &SERVER)?;
+        laptop.wait_for("curl --silent --fail --cacert ca/trusted.pem https://www.example.org/")?;
+        let mut visitor = Visitor::start(&laptop, case.site);
+        visitor.check_undisturbed("before stead", "web1")?;
+        laptop.shell.run(&[BROWSE, case.site.session[0], case.site.session[1]].join("\n"))?;
+        case.put_in_redis(&web1, "before", "save")?;
+        let checksums = web1.run(&format!("sha256sum {}", case.own_files))?;
+        Ok(Self { case, laptop, visitor, web1, checksums })
+    }
+
+    /// Types the README's block "Deploy it", with the laptop's DNS service. Returns whether that was fast enough.
+    fn protect(&mut self) -> anyhow::Result<bool> {
+        // The installation has run on the host, and the laptop has its result.
+        let lines = Vec::from_iter(readme_commands()?.into_iter().filter(|line| !is_installation(line)));
+        let [check, protect] = lines.as_slice() else { bail!("the README has other commands: {lines:?}") };
+        ensure!(protect.replace("cloudflare", DNS_SERVICE) == PROTECT, "the README has another command");
+        self.laptop.enter(check)?;
+        let begun = Instant::now();
+        let mut screen = self.laptop.try_to_enter(PROTECT)?;
+        if screen.text.contains("One change is left for you") {
+            ensure!(
+                screen.exit_code == Some(3) && screen.text.contains(", line "),
+                "it does not name the line"
+            );
+            self.web1.run(self.case.site.use_relay)?;
+            screen = self.laptop.try_to_enter(PROTECT)?;
+        }
+        ensure!(screen.text.contains("a drill has passed"), "`protect` has not finished");
+        ensure!(screen.exit_code == Some(0), "`stead away` does not say yes");
+        let (took, server) = (begun.elapsed(), self.visitor.wait_until_served()?);
+        self.visitor.report("during `stead protect`");
+        let waits = Vec::from_iter(self.visitor.waits().into_iter().filter(|wait| *wait >= SLOW_PAGE));
+        println!("it took {} s, and the visitor waited for {waits:.1?}", took.as_secs());
+        ensure!(server == "web1", "the site is served by {server}");
+        Ok(took <= TOOK_MAX && waits.iter().all(|wait| *wait <= WAIT_MAX))
+    }
+
+    fn lose_first_server(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let (Case { site, own_files, packed, .. }, web2) = (self.case, world.machine("web2")?.shell()?);
+        ensure!(
+            self.web1.run(&format!("sha256sum {own_files}"))? == self.checksums,
+            "a file of the operator's has changed"
+        );
+        self.laptop.wait_for("stead status")?;
+        self.web1.run(&format!(
+            "cd {}; setpriv --reuid $(stat -c %u .) --regid $(stat -c %g .) --clear-groups touch photo",
+            site.uploads
+        ))?;
+        until("the upload is copied", PATIENCE_SECONDS, || web2.run(&format!("ls {}/photo", site.uploads)))?;
+        self.case.expect_in_redis(&self.web1, "before")?;
+        self.case.put_in_redis(&self.web1, "saved", "save")?;
+        if !self.case.redis.is_empty() {
+            let find = "grep -qas saved /var/lib/redis/dump.rdb /var/lib/docker/volumes/*/_data/dump.rdb";
+            until("the data of Redis is copied", PATIENCE_SECONDS, || web2.run(find))?;
+        }
+        if !packed.1.is_empty() {
+            let running = web2.run("docker ps --format '{{.Names}}'")?;
+            ensure!(running.lines().all(|name| name.ends_with("-db-1")), "the standby runs {running}");
+            // A container of another network reaches the address, and gets no answer.
+            let port = if site.list_writes.contains("psql") { 5432 } else { 3306 };
+            // MariaDB speaks first, and PostgreSQL answers this request for TLS.
+            let stranger = format!(
+                "timeout 5 bash -c 'exec 3<> /dev/tcp/10.213.213.1/{port}; printf \"\\0\\0\\0\\10\\4\\322\\26\\57\" >&3; head -c 1 <&3' | wc -c"
+            );
+            let inside = |network: &str| {
+                self.web1.run(&format!(
+                    "id=$(docker run --detach --rm --network {network} --entrypoint /usr/bin/sh $(docker images --quiet | tail -n 1) -c 'while :; do :; done'); trap 'docker kill $id > /dev/null' EXIT
+                    {{ nsenter --net --target $(docker inspect --format '{{{{.State.Pid}}}}' $id) {stranger}; }} || true"
+                ))
+            };
+            let answers = [inside("bridge")?, inside("$(docker network ls --quiet --filter label=stead)")?];
+            ensure!(
+                answers == ["0\n", "1\n"],
+                "a stranger and the project have got {answers:?} bytes from the database"
+            );
+        }
+
+        println!("web1 loses power");
+        world.machine("web1")?.lose_power()?;
+        let server = self.visitor.wait_until_served()?;
+        self.visitor.report("after the loss of power");
+        ensure!(server == "web2", "the site is served by {server}");
+        self.laptop.wait_for(&[BROWSE, site.session[1]].join("\n"))?;
+        self.case.expect_in_redis(&web2, "saved")?;
+        // SQLite may lose its last seconds.
+        if site.title == NOTES.title { Ok(()) } else { self.visitor.check_writes(site, &web2) }
+    }
+
+    /// The site has moved four times: twice in the drill, at the loss of power, and back.
+    fn check_jobs(&self, servers: [&Shell; 2]) -> anyhow::Result<()> {
+        let (Case { ticks, packed, .. }, [holder, _]) = (self.case, servers);
+        if ticks.is_empty() && !packed.1.is_empty() {
+            return Ok(());
+        }
+        let turns = until("the job runs on web1 again", PATIENCE_SECONDS, || {
+            let mut lines = Vec::new();
+            if ticks.is_empty() {
+                for server in servers {
+                    lines.extend(server.run("tr -d '\\0' < /var/log/ticks")?.lines().map(String::from));
+                }
+                lines.sort();
+            } else {
+                lines.extend(holder.run(ticks)?.lines().map(String::from));
+            }
+            let mut turns =
+                Vec::from_iter(lines.iter().filter_map(|line| Some(line.rsplit(' ').next()?.to_owned())));
+            turns.dedup();
+            ensure!(turns.last().is_some_and(|last| last == "web1"), "it has run on {turns:?}");
+            Ok(turns)
+        })?;
+        println!("the job has run on {turns:?}");
+        ensure!(turns.len() <= 5, "the job has run on both servers at once");
+        Ok(())
+    }
+
+    /// web1 comes back first, and gets the site again.
+    fn unprotect(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let Case { site, own_files, .. } = self.case;
+        world.machine("web1")?.boot()?;
+        if site.title != NOTES.title {
+            self.laptop.wait_for_status("/databases/0/state", "protected")?;
+        }
+        let web2 = world.machine("web2")?.shell()?;
+        self.case.put_in_redis(&web2, "unsaved", "ping")?;
+        self.laptop.wait_for("stead move www --to web1")?;
+        self.laptop.wait_for_status(HOLDER, "web1")?;
+        self.visitor.wait_until_served()?;
+        self.visitor.report("during the return of web1");
+        let web1 = world.machine("web1")?.shell()?;
+        self.case.expect_in_redis(&web1, "unsaved")?;
+        self.check_jobs([&web1, &web2])?;
+        self.laptop.wait_for("stead unprotect --check")?;
+        self.laptop.enter("stead unprotect")?;
+        self.visitor.wait_until_served()?;
+        self.visitor.report("during `stead unprotect`");
+        world.machine("web1")?.reboot()?;
+        let (web1, server) = (world.machine("web1")?.shell()?, self.visitor.wait_until_served()?);
+        ensure!(server == "web1" && web1.run(&format!("sha256sum {own_files}"))? == self.checksums);
+        let left = web1.run("find /srv /opt /root /etc/systemd -name '*override.yaml' -o -name 'stead*' ! -path '/srv/blog/db/*'; docker network ls --quiet --filter label=stead || true")?;
+        ensure!(left.is_empty(), "stead has left {left}");
+        if site.title == NOTES.title { Ok(()) } else { self.visitor.check_writes(site, &web1) }
+    }
+}
