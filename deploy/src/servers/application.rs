@@ -57,7 +57,7 @@ pub enum Afterwards {
 
 /// The output of `application.sh`.
 pub async fn survey(host: &Host) -> Result<String, RemoteError> {
-    let script = format!("MARK={}\n{SURVEY_SCRIPT}", quoted(OVERRIDE_MARK));
+    let script = format!("MARK={} STANDS_IN_FOR={STANDS_IN_FOR}\n{SURVEY_SCRIPT}", quoted(OVERRIDE_MARK));
     host.run("read what runs there", &script, &[], LONG).await
 }
 

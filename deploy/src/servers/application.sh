@@ -1,5 +1,5 @@
 # Prints what runs on a server and where it keeps data, one fact on each line, with tabs between its fields. Changes nothing.
-# $MARK is the first line of stead's Compose override.
+# $MARK is the first line of stead's Compose override. A file named $STANDS_IN_FOR has the path at which a certificate is mounted.
 set -fu
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export LC_ALL=C
@@ -158,6 +158,7 @@ for path in $(find /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty !
     describe "$path"
     say found "$path"
 done
+for file in $(find /etc/stead/certificates -maxdepth 2 -name "$STANDS_IN_FOR" 2> /dev/null); do say stand-in "${file%/*}" "$(cat "$file")"; done
 [ -z "$(ls -A /var/lib/php/sessions 2> /dev/null)" ] || say sessions /var/lib/php/sessions
 
 for file in $(find /var/spool/cron /etc/cron.d /etc/cron.hourly /etc/cron.daily /etc/cron.weekly /etc/cron.monthly -type f ! -name '.*' 2> /dev/null); do

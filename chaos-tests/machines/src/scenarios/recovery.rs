@@ -30,6 +30,7 @@ pub(super) fn replace_server(world: &mut World) -> anyhow::Result<()> {
     visitor.report("until web2 was given up");
 
     let mut guide = Guide::open(PAGE, "Replace a dead server")?;
+    guide.type_next_block(&laptop)?;
     SHOP.add_server(world, &laptop, "web2")?.run(SHOP.use_relay)?;
     for line in guide.next_block()? {
         let screen = laptop.try_to_enter(&line)?;
@@ -54,10 +55,15 @@ pub(super) fn replace_server(world: &mut World) -> anyhow::Result<()> {
 fn replace_token_server(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
     println!("tiny loses power for good");
     world.machine("tiny")?.lose_power()?;
+    let mut guide = Guide::open(PAGE, "Replace a dead server")?;
+    let mut type_next_block = || {
+        let for_tiny =
+            |line: &String| line.replace("root@web2", "--witness root@web2").replace("web2", "tiny");
+        guide.next_block()?.iter().try_for_each(|line| laptop.enter(&for_tiny(line)).map(drop))
+    };
+    type_next_block()?;
     world.add("tiny", &SERVER)?;
-    for line in Guide::open(PAGE, "Replace a dead server")?.next_block()? {
-        laptop.enter(&line.replace("root@web2", "--witness root@web2").replace("web2", "tiny"))?;
-    }
+    type_next_block()?;
     laptop.enter(DEPLOY)?;
     wait_until_protected(laptop)
 }

@@ -99,6 +99,7 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
     let existing = ExistingMesh::load(&directory)?;
     if args.add || args.replace {
         let mesh = Upgrader::open(args, global, *output, existing, &directory).await?;
+        let mesh = Upgrader { session: mesh.session.patient(), ..mesh };
         let mut servers = survey_servers(&ssh, targets, &programs).await?;
         check_servers(args, &servers, Some(hash(&mesh.genesis)))?;
         let (to_do, next_steps) = newcomers::admit(args, &mesh, &mut servers).await?;

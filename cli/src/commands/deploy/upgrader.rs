@@ -1,11 +1,11 @@
-//! The operator who upgrades a mesh: with which key, and whether the baselines will trust the new program.
+//! The operator who upgrades or extends a mesh: with which key, and whether the baselines will trust a new program.
 //!
 //! **Invariant.** Only an admin vouches for a program. The servers report a caretaker's as a changed file, until an admin
 //! accepts it.
 
 use super::args::DeployArgs;
 use super::program::digests;
-use super::server::{Server, context};
+use super::server::Server;
 use super::targets::{ExistingMesh, context_file};
 use crate::agreement::Agreement;
 use crate::commands::admit;
@@ -51,7 +51,10 @@ impl Upgrader {
         };
         match existing {
             Some(existing) if !names_own_key(&existing) => Ok(Self {
-                session: Session::with(context(&existing, directory)?, output, global),
+                session: Session::open(
+                    &Global { context: Some(context_file(directory)), ..global.clone() },
+                    output,
+                )?,
                 context_file: context_file(directory),
                 cluster: existing.context.cluster,
                 genesis: existing.bytes,

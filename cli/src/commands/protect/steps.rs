@@ -207,6 +207,10 @@ impl Steps<'_> {
 
     /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
     async fn mount_certificates(&self) -> Result<(), RemoteError> {
+        // A holder that was once the standby has none of certbot's own files.
+        for (own, live) in &self.first.survey.stand_ins {
+            application::stand_in_for_certbot(&self.standby.host, own, live).await?;
+        }
         let mut units = BTreeMap::<String, Vec<_>>::new();
         for (own, served) in Served::in_site(&self.first.survey, self.site()) {
             for server in [self.first, self.standby] {

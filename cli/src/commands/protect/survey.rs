@@ -54,6 +54,8 @@ pub(super) struct Survey {
     /// Files of other stores, and files that a program keeps open for writing.
     pub(super) stores: BTreeSet<String>,
     pub(super) certbot: Vec<Lineage>,
+    /// On a protected server: stead's directory for a certificate, and certbot's for which that stands in.
+    pub(super) stand_ins: BTreeMap<String, String>,
 }
 
 /// One of certbot's certificates.
@@ -180,6 +182,7 @@ impl Survey {
             ["link", path, real] => _ = self.links.insert(path.into(), real.into()),
             ["sqlite", path, owner] => _ = self.sqlite.insert(path.into(), owner.parse().ok()?),
             ["store", path] => _ = self.stores.insert(path.into()),
+            ["stand-in", own, live] => _ = self.stand_ins.insert(own.into(), live.into()),
             ["certbot", directory, name, ca, ref names @ ..] => {
                 let names = names.iter().map(|name| name.to_lowercase()).collect();
                 self.certbot.push(Lineage {

@@ -56,8 +56,8 @@ pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<
     let mut scene = Scene::boot(world, case)?;
     scene.laptop.enter(PROTECT)?;
     scene.lose_first_server(world)?;
+    scene.laptop.shell.run("ssh-keygen -R web1")?;
     let web1 = case.add_standby(world, &scene.laptop, "web1")?;
-    scene.laptop.shell.run("ssh-keygen -R web1 || true")?;
     scene.laptop.enter("stead protect root@web2 --standby root@web1 --replace")?;
     scene.visitor.wait_until_served()?;
     scene.visitor.report("while web1 was replaced");
