@@ -38,4 +38,5 @@ install -D %{repository}/deploy/package/scripts/postrm %{buildroot}/usr/libexec/
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; systemctl try-restart stead; fi
 
 %preun
-if [ "$1" = 0 ]; then systemctl disable --now stead || true; /usr/libexec/stead-clean-up remove; fi
+# rpm may run this in a network namespace of its own.
+if [ "$1" = 0 ]; then systemctl disable --now stead || true; nsenter --target 1 --net /usr/libexec/stead-clean-up remove || true; fi
