@@ -161,7 +161,7 @@ const fn native(site: &'static Site, standby: &'static Image, own_files: &'stati
 }
 
 impl Case {
-    /// It trusts the laptop's CA, as every server trusts a public one.
+    /// If the first server trusts the laptop's CA, so does this one.
     pub(super) fn add_standby(
         &self,
         world: &mut World,
@@ -169,10 +169,12 @@ impl Case {
         name: &'static str,
     ) -> anyhow::Result<Shell> {
         let (standby, root) = (world.add(name, self.standby)?, laptop.shell.run("cat ca/root.pem")?);
-        standby.run(&format!(
+        if self.site.has_certbot() {
+            standby.run(&format!(
             "mkdir -p /etc/ssl/certs /usr/local/share/ca-certificates
             echo '{root}' | tee /usr/local/share/ca-certificates/laptop.crt >> /etc/ssl/certs/ca-certificates.crt"
         ))?;
+        }
         Ok(standby)
     }
 
