@@ -175,10 +175,6 @@ impl Site {
         Self { image, ..self }
     }
 
-    pub(crate) fn has_certbot(&self) -> bool {
-        self.install.contains("order_by_certbot")
-    }
-
     /// Boots what docs/deploy.md asks for: web1, which serves this site; web2, set up in the same way; and an empty tiny.
     /// None of them has stead. Returns once a visitor is served.
     pub(crate) fn boot(&'static self, world: &mut World) -> anyhow::Result<(Laptop, Visitor)> {

@@ -160,21 +160,25 @@ const fn native(site: &'static Site, standby: &'static Image, own_files: &'stati
     Case { site, standby, packed: (&SERVER, &[]), own_files, redis: "", ticks: "" }
 }
 
+/// The laptop's CA stands for a public one, which a real server trusts.
+pub(super) fn trust_ca(laptop: &Laptop, server: &Shell) -> anyhow::Result<()> {
+    let root = laptop.shell.run("cat ca/root.pem")?;
+    server.run(&format!(
+        "mkdir -p /etc/ssl/certs /usr/local/share/ca-certificates
+        echo '{root}' | tee /usr/local/share/ca-certificates/laptop.crt >> /etc/ssl/certs/ca-certificates.crt"
+    ))?;
+    Ok(())
+}
+
 impl Case {
-    /// If the first server trusts the laptop's CA, so does this one.
     pub(super) fn add_standby(
         &self,
         world: &mut World,
         laptop: &Laptop,
         name: &'static str,
     ) -> anyhow::Result<Shell> {
-        let (standby, root) = (world.add(name, self.standby)?, laptop.shell.run("cat ca/root.pem")?);
-        if self.site.has_certbot() {
-            standby.run(&format!(
-            "mkdir -p /etc/ssl/certs /usr/local/share/ca-certificates
-            echo '{root}' | tee /usr/local/share/ca-certificates/laptop.crt >> /etc/ssl/certs/ca-certificates.crt"
-        ))?;
-        }
+        let standby = world.add(name, self.standby)?;
+        trust_ca(laptop, &standby)?;
         Ok(standby)
     }
 

@@ -112,6 +112,7 @@ impl Scene {
         if case.packed.1.is_empty() {
             web1.run(include_str!("../../sites/ticks.sh"))?;
         }
+        cases::trust_ca(&laptop, &web1)?;
         case.add_standby(world, &laptop, "web2")?;
         world.add("tiny", &SERVER)?;
         laptop.wait_for("curl --silent --fail --cacert ca/trusted.pem https://www.example.org/")?;
