@@ -27,6 +27,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 use stead_node::rdap::{self, Registration};
 use stead_proto::admin::{Answer, Request};
+use stead_proto::dns::is_within;
 use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
 use stead_proto::order::Act;
 use stead_proto::state::State;
@@ -154,8 +155,11 @@ async fn registrations(
     let names: BTreeSet<String> = hosts
         .chain(state.site.certificates.values().map(|certificate| certificate.dns.zone.clone()))
         .collect();
-    let asked =
-        names.into_iter().filter(|name| registries != "off" && name.parse::<std::net::IpAddr>().is_err());
+    // A name within another one has the same registration.
+    let is_inner = |name: &String| names.iter().any(|outer| outer != name && is_within(name, outer));
+    let is_asked =
+        |name: &&String| registries != "off" && name.parse::<std::net::IpAddr>().is_err() && !is_inner(name);
+    let asked = names.iter().filter(is_asked).cloned();
     let ask = |name: String| {
         let registries = registries.to_owned();
         tokio::task::spawn_blocking(move || (name.clone(), rdap::registration(&registries, &name)))
