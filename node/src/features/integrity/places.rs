@@ -4,6 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
+use stead_proto::site::values;
+
 use crate::host::Root;
 
 /// Files and directories whose change may let somebody log in. `ARCH` is the multiarch directory.
@@ -108,6 +110,5 @@ pub(super) fn is_skipped(path: &Path) -> bool {
 
 /// Like `Path::starts_with` for canonical paths, but fast enough for every line of every package.
 fn is_within(path: &Path, place: &Path) -> bool {
-    let rest = path.as_os_str().as_encoded_bytes().strip_prefix(place.as_os_str().as_encoded_bytes());
-    rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
+    values::is_within(path.as_os_str().as_encoded_bytes(), place.as_os_str().as_encoded_bytes())
 }
