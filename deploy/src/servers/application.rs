@@ -82,10 +82,7 @@ pub async fn install_docker(host: &Host, packages: &[&str]) -> Result<(), Remote
          quietly systemctl enable --now docker; quietly docker compose version",
         words(packages.iter().copied())
     );
-    host.run("install Docker", &script, &[], LONG).await.map(drop).map_err(|error| RemoteError {
-        advice: Some("install Docker and its Compose plugin there, as on the first server, and run the same command again"),
-        ..error
-    })
+    host.run("install Docker", &script, &[], LONG).await.map(drop).map_err(|error| error.advising("install Docker and its Compose plugin there, as on the first server, and run the same command again"))
 }
 
 pub async fn write_override(host: &Host, path: &str, text: &str) -> Result<(), RemoteError> {

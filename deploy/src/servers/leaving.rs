@@ -45,10 +45,7 @@ pub async fn take_database_port(host: &Host, spec: &DatabaseSpec) -> Result<(), 
         functions(&spec.installation)
     );
     let taken = host.run("let the database work without stead", &script, &[], WITHIN).await;
-    taken.map(drop).map_err(|error| RemoteError {
-        advice: Some("see \"Remove a database\" in docs/databases.md"),
-        ..error
-    })
+    taken.map(drop).map_err(|error| error.advising("see \"Remove a database\" in docs/databases.md"))
 }
 
 /// The command that gives the server this address again, if it has it now.

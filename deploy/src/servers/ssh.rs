@@ -19,6 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The exit code of ssh when it cannot connect (ssh(1)).
 const NO_CONNECTION: i32 = 255;
+const LOST: &str = "the connection was lost: check your network, and that the server is up";
 /// A socket's path has at most 103 bytes on macOS, of which stead and ssh need 71. The usual `$TMPDIR` there is too long.
 const TEMP_DIR_BYTES_MAX: usize = 32;
 /// The number of stderr lines shown in an error.
@@ -52,6 +53,13 @@ pub struct RemoteError {
     pub step: String,
     pub why: String,
     pub advice: Option<&'static str>,
+}
+
+impl RemoteError {
+    /// Gives the advice for a step that has failed by itself, not with its connection.
+    pub(super) fn advising(self, advice: &'static str) -> Self {
+        Self { advice: self.advice.filter(|given| *given == LOST).or(Some(advice)), ..self }
+    }
 }
 
 impl fmt::Display for RemoteError {
@@ -177,7 +185,7 @@ impl Host {
         let complaint = String::from_utf8_lossy(&output.stderr);
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(NO_CONNECTION) => Err(failed(last_lines(&complaint), advice(&complaint))),
+            Some(NO_CONNECTION) => Err(failed(last_lines(&complaint), Some(LOST))),
             Some(code) if complaint.trim().is_empty() => Err(failed(format!("exit status {code}"), None)),
             Some(_) | None => Err(failed(last_lines(&complaint), advice(&complaint))),
         }

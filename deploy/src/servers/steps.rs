@@ -144,9 +144,8 @@ pub async fn try_checks(
 /// Checks that the uploaded binary runs, and returns its version.
 pub async fn try_program(host: &Host, path: &str) -> Result<String, RemoteError> {
     let said = host.run("run the uploaded binary", &format!("{} --version", quoted(path)), &[], SHORT).await;
-    let said = said.map_err(|error| RemoteError {
-        advice: Some("build a binary for that system and its libc, and pass it with --program FILE"),
-        ..error
+    let said = said.map_err(|error| {
+        error.advising("build a binary for that system and its libc, and pass it with --program FILE")
     })?;
     Ok(said.trim().into())
 }
