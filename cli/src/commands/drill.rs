@@ -13,7 +13,7 @@ use crate::features::{database, pages};
 use crate::json::{Document, Health};
 use crate::output::note;
 use crate::visits::OutageProbe;
-use crate::words::now_unix_ms;
+use crate::words::{now_unix_ms, span};
 use crate::{progress, view};
 use clap::Args;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
+use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::files::handover;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
@@ -274,9 +275,10 @@ fn following(state: &State, endpoint: &Name, from: &Member, to: &Member) -> Resu
     });
     let ready = |name: &Name| match state.databases.get(name) {
         Some(record) if record.primary != from.id => Err(format!(
-            "the primary of {name} is on {}, so a drill would not test it. It returns to {} within 10 minutes",
+            "the primary of {name} is on {}, so a drill would not test it. It returns to {} within {}",
             state.name_of(record.primary),
-            from.name
+            from.name,
+            span(FAILBACK_AFTER.as_ms())
         )),
         Some(record) if record.synced.contains(&to.id) => Ok(name.to_string()),
         Some(_) | None => {

@@ -10,6 +10,7 @@
 mod certbot;
 mod compose;
 mod containers;
+mod goal;
 mod images;
 mod native;
 mod output;
@@ -28,13 +29,14 @@ mod tests;
 use super::deploy::targets::{context_file, default_directory, name_and_destination};
 use super::shared::change::confirm;
 use super::shared::session::{Global, Session, ms, settled_state};
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
 use crate::site_file::SiteFile;
 use crate::words::{hex, size};
 use crate::{file, progress};
 use clap::Args;
+use goal::Goal;
 use output::{Protected, Shown};
 use overrides::Managed;
 use plan::{Fate, Plan};
@@ -158,40 +160,37 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
             Session::open(&Global { context: Some(context.clone()), ..global.clone() }, *output)?.patient(),
         )
     };
-    let reached = if context.exists() { stage_of(&open()?).await? } else { None };
-    let file = match &args.witness {
-        Some(witness) => site_file(args, [&first, standby], witness, context.exists()).await?,
-        None => site_to_keep(args, [&first, standby], reached, &open).await?,
+    let answers = if context.exists() { open()?.ask().await } else { Answers::new() };
+    let mesh = Agreement::of(&answers);
+    let reached = stage_of(&mesh)?;
+    let goal = args.witness.as_deref().map_or(Goal::Replace, |witness| Goal::Protect { witness });
+    let file = match goal {
+        Goal::Protect { witness } => site_file(args, [&first, standby], witness, context.exists()).await?,
+        Goal::Replace => site_to_keep(args, [&first, standby], &mesh).await?,
     };
     let variables = [("STEAD_CONTEXT", context.to_string_lossy().into()), ("STEAD_SSH", args.ssh.clone())];
-    let steps = Steps { first: &first, standby, file: &file, path: &args.site, runner: Runner { variables } };
-    let mut words = match &args.witness {
-        Some(witness) => Vec::from_iter(
-            [&args.server]
-                .into_iter()
-                .chain(&args.standby)
-                .cloned()
-                .chain(["--witness".into(), witness.clone()]),
-        ),
-        None => Vec::from_iter(args.standby.iter().cloned().chain(["--replace".into()])),
-    };
-    words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
-    words.extend(args.programs.iter().flat_map(|program| ["--program".into(), program.clone()]));
-    let ready = if args.replace {
-        steps.deploy(&words, Stage::Whole).await?;
-        Some(steps.fill_standby(&open()?).await?)
-    } else {
-        if reached.is_none() {
-            steps.deploy(&words, Stage::Mesh).await?;
-        }
-        steps.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await?
-    };
+    let steps =
+        Steps { goal, first: &first, standby, file: &file, path: &args.site, runner: Runner::new(variables) };
+    let words = deploy_arguments(args, goal);
+    let ready = steps.runner.until_ctrl_c(steps.take_all(&words, reached, open)).await?;
     let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
     output.document(
         &Protected { site, finished: ready.is_some(), ready: ready == Some(true), took_ms },
         Protected::render,
     )?;
     Ok(if ready == Some(true) { Exit::Ok } else { Exit::Degraded })
+}
+
+fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Vec<String> {
+    let standby = args.standby.as_deref().unwrap_or_default();
+    let servers: &[&str] = match goal {
+        Goal::Protect { witness } => &[&args.server, standby, "--witness", witness],
+        Goal::Replace => &[standby, "--replace"],
+    };
+    let mut words = Vec::from_iter(servers.iter().map(ToString::to_string));
+    words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
+    words.extend(args.programs.iter().flat_map(|program| ["--program".into(), program.clone()]));
+    words
 }
 
 fn check(
@@ -285,14 +284,12 @@ fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
     reasons
 }
 
-async fn stage_of(session: &Session) -> Result<Option<Stage>, Failure> {
-    let answers = session.ask().await;
-    let agreement = Agreement::of(&answers);
+fn stage_of(mesh: &Agreement<'_>) -> Result<Option<Stage>, Failure> {
     // A deployment may have ended before the agents were started.
-    if agreement.state().is_none() {
+    if mesh.state().is_none() {
         return Ok(None);
     }
-    Stage::of(settled_state(&agreement)?).map_err(|()| {
+    Stage::of(settled_state(mesh)?).map_err(|()| {
         Failure::Usage("this machine has a mesh that `stead protect` has not made. Change it with `stead apply`, or choose another --out".into())
     })
 }
@@ -301,16 +298,13 @@ async fn stage_of(session: &Session) -> Result<Option<Stage>, Failure> {
 async fn site_to_keep(
     args: &ProtectArgs,
     [first, standby]: [&Server; 2],
-    reached: Option<Stage>,
-    open: &impl Fn() -> Result<Session, Failure>,
+    mesh: &Agreement<'_>,
 ) -> Result<SiteFile, Failure> {
     let refused = |why: String| Err(Failure::Usage(format!("{why}. Nothing was changed.")));
-    if reached != Some(Stage::Whole) {
+    if stage_of(mesh)? != Some(Stage::Whole) {
         return refused("--replace needs a mesh that answers, and that `stead protect` has finished".into());
     }
-    let (file, answers) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, open()?.ask().await);
-    let mesh = Agreement::of(&answers);
-    let state = settled_state(&mesh)?;
+    let (file, state) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, settled_state(mesh)?);
     let holder = state.site.endpoints.keys().find_map(|name| mesh.holding(name).holder);
     if file.site != state.site {
         return refused(format!(

@@ -4,6 +4,7 @@
 
 use super::certbot::Served;
 use super::containers::volume_path;
+use super::goal::{Goal, Step};
 use super::overrides::Managed;
 use super::runner::{AGAIN, Runner, wait};
 use super::site_text::ENDPOINT;
@@ -15,6 +16,7 @@ use crate::exit::{Exit, Failure};
 use crate::features::database::view::databases;
 use crate::output::note;
 use crate::site_file::SiteFile;
+use crate::words::span;
 use crate::{progress, view};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -22,6 +24,7 @@ use std::time::Duration;
 use stead_deploy::servers::{Host, RemoteError, application};
 use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
+use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
@@ -31,8 +34,6 @@ use stead_proto::site::values::{is_plain_path, is_within};
 
 /// For a restart of a database, or of a service.
 const SOON: Duration = Duration::from_secs(120);
-/// A primary that is not on the holder goes there after ten minutes.
-const RETURNED_WITHIN: Duration = Duration::from_secs(720);
 /// A DNS service may take minutes to publish a challenge.
 const ORDERED_WITHIN: Duration = Duration::from_secs(600);
 /// For the first copy of all data. The same command waits again.
@@ -48,6 +49,7 @@ pub(super) struct Server {
 }
 
 pub(super) struct Steps<'a> {
+    pub(super) goal: Goal<'a>,
     pub(super) first: &'a Server,
     pub(super) standby: &'a Server,
     pub(super) file: &'a SiteFile,
@@ -56,9 +58,31 @@ pub(super) struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    /// `servers` are the arguments of `stead deploy` that name them.
-    pub(super) async fn deploy(&self, servers: &[String], stage: Stage) -> Result<(), Failure> {
-        heading(1, "Install stead beside the running site");
+    /// Goes on after the stage that the mesh has `reached`. `servers` are the arguments of `stead deploy` that name them.
+    ///
+    /// Returns whether the site can be left alone; `None` if a step waits for the operator.
+    pub(super) async fn take_all(
+        &self,
+        servers: &[String],
+        reached: Option<Stage>,
+        open: impl Fn() -> Result<Session, Failure>,
+    ) -> Result<Option<bool>, Failure> {
+        match self.goal {
+            Goal::Protect { .. } => {
+                if reached.is_none() {
+                    self.deploy(servers, Stage::Mesh).await?;
+                }
+                self.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await
+            }
+            Goal::Replace => {
+                self.deploy(servers, Stage::Whole).await?;
+                self.fill_standby(&open()?).await.map(Some)
+            }
+        }
+    }
+
+    async fn deploy(&self, servers: &[String], stage: Stage) -> Result<(), Failure> {
+        Step::Install.announce(self.goal);
         for server in
             [self.first, self.standby].into_iter().filter(|server| stage == Stage::Mesh || !server.runs_stead)
         {
@@ -86,8 +110,7 @@ impl Steps<'_> {
         self.runner.stead(&words, &[Exit::Degraded]).await.map(drop)
     }
 
-    /// Goes on after the stage that the mesh has `reached`. Returns whether the site can be left alone; `None` if a step waits for the operator.
-    pub(super) async fn protect(&self, session: &Session, reached: Stage) -> Result<Option<bool>, Failure> {
+    async fn protect(&self, session: &Session, reached: Stage) -> Result<Option<bool>, Failure> {
         if reached <= Stage::Copies {
             self.copy_release_and_files(session, reached).await?;
         }
@@ -102,7 +125,7 @@ impl Steps<'_> {
             }
         }
         self.prove_backups(session).await?;
-        heading(6, "Add the standby to the domain, and turn the firewall on");
+        Step::Publish.announce(self.goal);
         if reached < Stage::Whole {
             self.runner.stead(&["sync", "--yes"], &[]).await?;
             self.runner.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
@@ -110,8 +133,8 @@ impl Steps<'_> {
         self.drill(session).await.map(Some)
     }
 
-    /// Gives a new standby what the steps 2, 4 and 5 gave the first one. Returns whether the site can be left alone.
-    pub(super) async fn fill_standby(&self, session: &Session) -> Result<bool, Failure> {
+    /// Gives a new standby what the first one got.
+    async fn fill_standby(&self, session: &Session) -> Result<bool, Failure> {
         self.copy_release_and_files(session, Stage::Whole).await?;
         self.copy_databases(session, Stage::Whole).await?;
         self.prove_backups(session).await?;
@@ -122,23 +145,25 @@ impl Steps<'_> {
     async fn drill(&self, session: &Session) -> Result<bool, Failure> {
         wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         // The drill refuses a database that is still on its way, as after an interrupted drill.
-        wait(session, RETURNED_WITHIN, "the databases are back on the holder (up to 10 minutes)", |mesh| {
+        let failback = Duration::from_millis(FAILBACK_AFTER.as_ms());
+        let what = format!("the databases are back on the holder (up to {})", span(FAILBACK_AFTER.as_ms()));
+        wait(session, failback.saturating_add(SOON), &what, |mesh| {
             let is_holder =
                 |node| self.site().endpoints.keys().any(|name| mesh.holding(name).holder == Some(node));
             let mut records = mesh.state().into_iter().flat_map(|state| state.databases.iter());
             records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
         })
         .await?;
-        heading(7, "Move the site to the standby and back");
+        Step::Drill.announce(self.goal);
         self.runner.stead(&["drill", ENDPOINT], &[]).await?;
         // The holder repeats its checks of the pages.
         wait(session, SOON, "the mesh is healthy", is_healthy).await?;
-        heading(8, "Check whether the site can run without you");
+        Step::Away.announce(self.goal);
         Ok(self.runner.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok)
     }
 
     async fn copy_release_and_files(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
-        heading(2, "Copy the code and the files to the standby");
+        Step::CopyFiles.announce(self.goal);
         let standby = self.standby;
         self.drain(session, true).await?;
         self.wait_for_certificates(session).await?;
@@ -248,7 +273,7 @@ impl Steps<'_> {
 
     /// The application keeps its direct way to a database until the relay is there.
     async fn adopt_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
-        heading(3, "Take the databases over; visitors wait for a moment");
+        Step::AdoptDatabases.announce(self.goal);
         self.apply(Stage::Databases, reached).await?;
         let up = async |services: for<'m> fn(&Managed<'m>) -> Vec<&'m str>| {
             let projects = self.projects();
@@ -285,7 +310,7 @@ impl Steps<'_> {
     }
 
     async fn copy_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
-        heading(4, "Copy the databases to the standby");
+        Step::CopyDatabases.announce(self.goal);
         self.apply(Stage::Standby, reached).await?;
         if reached < Stage::Whole
             && self.site().files.values().any(|spec| self.site().redis_of(spec).is_some())
@@ -314,7 +339,7 @@ impl Steps<'_> {
 
     /// The agents make and prove the first ones by themselves.
     async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
-        heading(5, "Make a backup, and restore it as a proof");
+        Step::ProveBackups.announce(self.goal);
         let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
             let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
             nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
@@ -439,10 +464,6 @@ fn report_of<'a>(mesh: &'a Agreement<'_>, server: &Server) -> Option<&'a Report>
 fn is_healthy(mesh: &Agreement<'_>) -> bool {
     let shown = view::mesh(mesh);
     shown.health == crate::json::Health::Ok && view::advice::problems(&shown, mesh).1.is_empty()
-}
-
-fn heading(number: u8, text: &str) {
-    note(&format!("\nStep {number} of 8: {text}"));
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]

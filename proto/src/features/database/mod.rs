@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 
 pub use keeper::{Confirmed, Keeper};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
+pub use primary::FAILBACK_AFTER;
 pub use record::{Change, Position, Record, Request, Takeover};
 pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Survey, Verifier};
 pub use turn::{Facts, Step};

@@ -17,7 +17,7 @@ const JOIN_LAG_BYTES_MAX: u64 = 16 << 20;
 /// The pause before a copy that was too slow may hold up writers again.
 const REJOIN: [Span; 2] = [Span::from_ms(500), Span::from_ms(120_000)];
 /// After a failure of the database alone, it stays away from the endpoint's holder for this long.
-const FAILBACK_AFTER: Span = Span::from_ms(600_000);
+pub const FAILBACK_AFTER: Span = Span::from_ms(600_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Leading {
