@@ -150,6 +150,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         recovery::replace_server,
     ),
     on_trixie(
+        "new-servers",
+        "`stead deploy` adds a server, and replaces an isolated one",
+        WITH_SHOP,
+        recovery::bring_new_servers,
+    ),
+    on_trixie(
         "all-lost",
         "The guide for the loss of all servers, word for word",
         WITH_SHOP,

@@ -1,4 +1,4 @@
-//! The guides of docs/recovery.md. Their commands are typed word for word; the steps between them are done as the text says.
+//! The guides of docs/recovery.md and docs/servers.md. Their commands are typed word for word; the steps between them are done as the text says.
 
 use super::data::{PRIMARY, protect_data, wait_until_protected};
 use super::{DEPLOY, HOLDER, SERVERS};
@@ -66,6 +66,40 @@ fn replace_token_server(world: &mut World, laptop: &Laptop) -> anyhow::Result<()
     type_next_block()?;
     laptop.enter(DEPLOY)?;
     wait_until_protected(laptop)
+}
+
+/// Each new server has to take the site over in the end.
+pub(super) fn bring_new_servers(world: &mut World) -> anyhow::Result<()> {
+    let command = |heading| Guide::open("docs/servers.md", heading)?.next_block().map(|lines| lines.concat());
+    let (laptop, mut visitor) = SHOP.boot(world)?;
+    laptop.write_site()?;
+    laptop.enter(DEPLOY)?;
+    SHOP.add_server(world, &laptop, "web3")?;
+    let add = command("Add a server")?;
+    laptop.enter(&add)?;
+    ensure!(!laptop.enter(&add)?.contains("Planned changes"), "the same command adds web3 again");
+    laptop.wait_for("stead status")?;
+    visitor.check_undisturbed("while web3 was added", "web1")?;
+
+    laptop.enter("stead isolate web2 --reason test --yes")?;
+    let replace = command("Readmit an isolated server")?;
+    ensure!(laptop.try_to_enter(&replace)?.exit_code != Some(0), "web2 was not even reinstalled");
+    world.machine("web2")?.lose_power()?;
+    laptop.shell.run("ssh-keygen -R web2")?;
+    SHOP.add_server(world, &laptop, "web2")?;
+    laptop.try_to_enter(&replace)?;
+    laptop.wait_for("{ stead nodes || true; } | grep '^web2 .*probation'")?;
+    laptop.enter("stead undrain web2")?;
+    laptop.wait_for("stead status")?;
+    laptop.check_firewalls(&["web1", "web2", "web3", "tiny"])?;
+    visitor.check_undisturbed("while web2 was replaced", "web1")?;
+
+    for server in ["web3", "web2"] {
+        laptop.wait_for(&format!("stead move www --to {server}"))?;
+        laptop.wait_for_status(HOLDER, server)?;
+        ensure!(visitor.wait_until_served()? == server, "{server} does not serve the site");
+    }
+    Ok(())
 }
 
 pub(super) fn lose_all_servers(world: &mut World) -> anyhow::Result<()> {
