@@ -226,13 +226,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     }),
     on_trixie(
         "protect-shop",
-        "The same for Django, PostgreSQL and Redis behind Caddy",
+        "The same for Django, PostgreSQL and Valkey behind Caddy",
         cases::SHOP_IMAGES,
         |world| protect::play(world, &cases::SHOP),
     ),
-    on_trixie("protect-wiki", "The same for MediaWiki on Apache", cases::WIKI_IMAGES, |world| {
-        protect::play(world, &cases::WIKI)
-    }),
+    on_trixie(
+        "protect-wiki",
+        "The same for MediaWiki on Apache, with certbot",
+        cases::WIKI_IMAGES,
+        |world| protect::play(world, &cases::WIKI),
+    ),
     on_trixie(
         "protect-notes",
         "The same for four SQLite databases and certbot",
@@ -241,7 +244,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     ),
     on_trixie(
         "protect-interrupted",
-        "Ctrl-C in each step of `stead protect`",
+        "Ctrl-C or a lost connection in each step of `stead protect`",
         cases::COMPOSE_BLOG_IMAGES,
         |world| protect::interrupt(world, &cases::COMPOSE_BLOG),
     ),

@@ -7,7 +7,7 @@ echo '$wgRateLimits = []; $wgCapitalLinks = false; $wgMainPageIsDomainRoot = tru
 mariadb wiki --execute 'alter table searchindex engine = InnoDB'
 a2enmod ssl headers
 a2dissite 000-default
-cat > /etc/apache2/sites-enabled/site.conf << 'END'
+cat > /etc/apache2/sites-enabled/site.conf << END
 <VirtualHost *:80>
     Redirect permanent / https://www.example.org/
 </VirtualHost>
@@ -15,9 +15,9 @@ cat > /etc/apache2/sites-enabled/site.conf << 'END'
     ServerName www.example.org
     DocumentRoot /var/lib/mediawiki
     SSLEngine on
-    SSLCertificateFile /etc/ssl/www.pem
-    SSLCertificateKeyFile /etc/ssl/www.key
-    Header always set X-Server ${SERVER}
+    SSLCertificateFile $chain
+    SSLCertificateKeyFile $key
+    Header always set X-Server \${SERVER}
 </VirtualHost>
 END
 echo 'export SERVER=$(hostname)' >> /etc/apache2/envvars

@@ -73,17 +73,21 @@ pub(crate) const SHOP: Site = Site {
     uploads: "/srv/shop/uploads",
 };
 
-/// It has Redis too.
+/// It has Valkey too.
 pub(crate) const SHOP_BEHIND_CADDY: Site = Site {
-    image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn redis-server"),
+    image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn valkey-server"),
     install: concat!(include_str!("caddy.sh"), include_str!("shop.sh")),
     ..SHOP
 };
 
-/// Debian's MediaWiki, on Apache and MariaDB. Each text is the title of a new page.
+/// Debian's MediaWiki, on Apache and MariaDB, with certbot. Each text is the title of a new page.
 pub(crate) const MEDIAWIKI: Site = Site {
-    image: Image::with("mediawiki", "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki"),
-    install: include_str!("mediawiki.sh"),
+    image: Image::with("mediawiki", "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki certbot"),
+    install: concat!(
+        include_str!("certbot.sh"),
+        "order_by_certbot /etc/letsencrypt\n",
+        include_str!("mediawiki.sh")
+    ),
     title: "MediaWiki has been installed",
     form_path: "/index.php",
     form: "action=submit&wpSave=1&wpEditToken=%2B%5C&wpUnicodeCheck=ℳ𝒲♥𝓊𝓃𝒾𝒸ℴ𝒹ℯ&wpEdittime=20260101000000&wpUltimateParam=1\

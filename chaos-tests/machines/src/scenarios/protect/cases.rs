@@ -19,7 +19,7 @@ const EMPTY_FOR_BLOG: Image = Image::offering(
 
 const EMPTY_WITHOUT_NGINX: Image = Image::offering(
     "empty-without-nginx",
-    "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki caddy postgresql python3-django python3-psycopg2 gunicorn redis-server",
+    "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki caddy postgresql python3-django python3-psycopg2 gunicorn valkey-server certbot",
 );
 
 /// It is never booted. Container images are packed from its files.
@@ -47,9 +47,9 @@ pub(crate) struct Case {
     pub(super) packed: (&'static Image, &'static [Packed]),
     /// The operator's own files.
     pub(super) own_files: &'static str,
-    /// The client of its Redis, or nothing.
+    /// The client of its Redis or Valkey, or nothing.
     pub(super) redis: &'static str,
-    /// Prints the server of each run of its scheduled job, or is empty. A site outside containers gets `ticks.sh` instead.
+    /// Prints the server of each run of its scheduled job, or is empty: then the site gets `ticks.sh`.
     pub(super) ticks: &'static str,
 }
 
@@ -144,7 +144,7 @@ pub(crate) const NOTES: Case =
 pub(crate) const SHOP_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::SHOP_BEHIND_CADDY.image, EMPTY_WITHOUT_NGINX, SERVER];
 pub(crate) const SHOP: Case = Case {
-    redis: "redis-cli",
+    redis: "valkey-cli",
     ..native(
         &sites::SHOP_BEHIND_CADDY,
         &EMPTY_WITHOUT_NGINX,
@@ -153,8 +153,11 @@ pub(crate) const SHOP: Case = Case {
 };
 pub(crate) const WIKI_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::MEDIAWIKI.image, EMPTY_WITHOUT_NGINX, SERVER];
-pub(crate) const WIKI: Case =
-    native(&sites::MEDIAWIKI, &EMPTY_WITHOUT_NGINX, "/etc/apache2/sites-enabled/site.conf");
+pub(crate) const WIKI: Case = native(
+    &sites::MEDIAWIKI,
+    &EMPTY_WITHOUT_NGINX,
+    "/etc/apache2/sites-enabled/site.conf /etc/letsencrypt/live/*/*.pem",
+);
 
 const fn native(site: &'static Site, standby: &'static Image, own_files: &'static str) -> Case {
     Case { site, standby, packed: (&SERVER, &[]), own_files, redis: "", ticks: "" }

@@ -26,6 +26,9 @@ const TOOK_MAX: Duration = Duration::from_secs(600);
 const BROWSE: &str =
     r#"browse() { curl -sS --cacert ca/trusted.pem -b cookies -c cookies "https://www.example.org/$@"; }"#;
 
+/// No ssh connection works until the last job has ended.
+const LOSE_SSH: &str = "rule='ipproto tcp dport 22 prohibit'; ip rule add $rule; pkill -x ssh || true; ! wait $!; ip rule delete $rule";
+
 struct Scene {
     case: &'static Case,
     laptop: Laptop,
@@ -69,22 +72,14 @@ pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<
     scene.visitor.check_writes(case.site, &web1)
 }
 
-/// Ctrl-C comes a moment after the beginning of each step.
+/// Ctrl-C comes a moment after the beginning of each step. Before that, each step that uses ssh loses its connections.
 pub(super) fn interrupt(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, case)?;
     for step in 1..=7 {
-        let said = scene.laptop.shell.run(&format!(
-            "set -m; {PROTECT} --yes > log 2>&1 &
-            until grep -q 'Step {step} of' log || ! kill -0 $!; do sleep 0.1; done
-            sleep 1.5; kill -INT -- -$! || true; ! wait $!; cat log"
-        ))?;
-        print!("{said}");
-        ensure!(
-            said.contains(&format!("Step {step} of")) && !said.contains("a drill has passed"),
-            "step {step} was not interrupted"
-        );
-        scene.visitor.wait_until_served()?;
-        scene.visitor.report(&format!("until Ctrl-C in step {step}"));
+        if step <= 3 {
+            scene.end_step(step, "a lost connection", LOSE_SSH)?;
+        }
+        scene.end_step(step, "Ctrl-C", "sleep 1.5; kill -INT -- -$! || true; ! wait $!")?;
     }
     let said = scene.laptop.try_to_enter(PROTECT)?.text;
     ensure!(said.contains("a drill has passed"), "`protect` has not finished");
@@ -109,7 +104,7 @@ impl Scene {
         case.site.install_on(&laptop, &web1, "web1")?;
         // The machines' own repository, and the default page of nginx.
         web1.run("mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; rm -rf /var/www/html")?;
-        if case.packed.1.is_empty() {
+        if case.ticks.is_empty() {
             web1.run(include_str!("../../sites/ticks.sh"))?;
         }
         cases::trust_ca(&laptop, &web1)?;
@@ -151,6 +146,24 @@ impl Scene {
         Ok(took <= TOOK_MAX && waits.iter().all(|wait| *wait <= WAIT_MAX))
     }
 
+    /// Runs `protect` as a job, and `script` when that has reached `step`.
+    fn end_step(&mut self, step: u8, cause: &str, script: &str) -> anyhow::Result<()> {
+        let said = self.laptop.shell.run(&format!(
+            "set -m; {PROTECT} --yes > log 2>&1 &
+            until grep -q 'Step {step} of' log || ! kill -0 $!; do sleep 0.1; done
+            {script}; cat log"
+        ))?;
+        print!("{said}");
+        ensure!(
+            said.contains(&format!("Step {step} of")) && !said.contains("a drill has passed"),
+            "{cause} has not ended step {step}"
+        );
+        ensure!(said.contains("Run the same command again"), "after {cause}, it does not say how to go on");
+        self.visitor.wait_until_served()?;
+        self.visitor.report(&format!("until {cause} in step {step}"));
+        Ok(())
+    }
+
     fn lose_first_server(&mut self, world: &mut World) -> anyhow::Result<()> {
         let (Case { site, own_files, packed, .. }, web2) = (self.case, world.machine("web2")?.shell()?);
         ensure!(
@@ -166,7 +179,7 @@ impl Scene {
         self.case.expect_in_redis(&self.web1, "before")?;
         self.case.put_in_redis(&self.web1, "saved", "save")?;
         if !self.case.redis.is_empty() {
-            let find = "grep -qas saved /var/lib/redis/dump.rdb /var/lib/docker/volumes/*/_data/dump.rdb";
+            let find = "grep -qas saved /var/lib/valkey/dump.rdb /var/lib/docker/volumes/*/_data/dump.rdb";
             until("the data of Redis is copied", PATIENCE_SECONDS, || web2.run(find))?;
         }
         if !packed.1.is_empty() {
@@ -204,10 +217,7 @@ impl Scene {
 
     /// The site has moved four times: twice in the drill, at the loss of power, and back.
     fn check_jobs(&self, servers: [&Shell; 2]) -> anyhow::Result<()> {
-        let (Case { ticks, packed, .. }, [holder, _]) = (self.case, servers);
-        if ticks.is_empty() && !packed.1.is_empty() {
-            return Ok(());
-        }
+        let (Case { ticks, .. }, [holder, _]) = (self.case, servers);
         let turns = until("the job runs on web1 again", PATIENCE_SECONDS, || {
             let mut lines = Vec::new();
             if ticks.is_empty() {
