@@ -2,7 +2,7 @@
 //!
 //! | packet | result |
 //! |---|---|
-//! | refused by the gate | goes to the forwarder (TPROXY), unless it belongs to a connection of the application |
+//! | refused by the gate | goes to the forwarder (TPROXY), unless it belongs to a connection of the application: that is reset |
 //! | SYN for a port on which nothing listens, or of the diverted percentage | goes to the forwarder |
 //! | SYN from another server, except its agent's checks | goes to the forwarder, because the gate lets peers through |
 //! | from the forwarder | may open connections only to the site's ports on this host |
@@ -137,7 +137,14 @@ fn ruleset(table: &str, rules: &Rules, later: i32) -> String {
     let mut arrive = vec![format!("iif != lo meta mark {FORWARDER_MARK:#x} accept")];
     let reply =
         |mark: u32| format!("ct mark {REPLY_MARK:#x} ct direction reply meta mark set {mark:#x} accept");
-    let mut tracked = vec![format!("iif lo {}", reply(REPLY_MARK)), reply(CONTAINER_MARK)];
+    let mut tracked = vec![
+        format!("iif lo {}", reply(REPLY_MARK)),
+        reply(CONTAINER_MARK),
+        // TPROXY cannot see a container's socket, and has taken its packet. The kernel would drop that silently.
+        format!(
+            "iif != lo meta mark {FORWARDER_MARK:#x} ct status dnat meta l4proto tcp reject with tcp reset"
+        ),
+    ];
     let mut leave = vec![
         "meta l4proto != tcp accept".into(),
         reply(REPLY_MARK),

@@ -221,7 +221,16 @@ fn a_container_gets_forwarded_visitors(lab: &mut ForwardingLab, [holder, entry, 
     }
     // As Tailscale sets it.
     lab.shell(holder, "echo 1 > /proc/sys/net/ipv4/conf/all/src_valid_mark")?;
-    pair(lab, entry, &application).map(drop)
+    pair(lab, entry, &application)?;
+
+    // With Docker's proxy on the port, a visitor of the holder gets no forwarder. After a move, he waits for the rest of a long
+    // reply, and that waits for his acknowledgement.
+    let _proxy = lab.listen(holder, PORT)?;
+    let (visitor, mut served) = pair(lab, holder, &application)?;
+    lab.move_to(entry)?;
+    served.write_all(b"the first part")?;
+    assert_eq!(rest(&visitor), Err(ErrorKind::ConnectionReset), "after a move");
+    Ok(())
 }
 
 /// As `systemctl reload nftables` does it.
