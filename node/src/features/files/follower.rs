@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use stead_proto::features::files::{Entry, FilePath};
 use stead_proto::id::NodeId;
 
+use super::batch::{Batch, Wanted};
 use super::job::PATIENCE;
-use super::messages::{Answer, Cursor, Question};
+use super::messages::{Answer, BATCH_FILES_MAX, Cursor, Question};
 use super::replica::Replica;
 
 /// No more changes are read while so many wait.
@@ -24,7 +25,7 @@ pub(super) struct Follower {
     /// Since when each change waits for its author's own word.
     deferred: BTreeMap<FilePath, Instant>,
     cursor: Cursor,
-    waiting: VecDeque<(FilePath, Entry)>,
+    waiting: VecDeque<Change>,
     /// Whether the last pull has taken anything.
     has_progress: bool,
     /// The peer had nothing else at this time.
@@ -34,6 +35,14 @@ pub(super) struct Follower {
     pub(super) heard_at: Option<Instant>,
     /// The first file that cannot be taken, and why.
     pub(super) failure: Option<(FilePath, String)>,
+}
+
+#[derive(Debug)]
+struct Change {
+    path: FilePath,
+    entry: Entry,
+    /// Each gets one chance in a batch.
+    was_batched: bool,
 }
 
 impl Follower {
@@ -58,20 +67,19 @@ impl Follower {
         if !self.list(&ask, end) {
             return false;
         }
+        let mut batch = Batch::default();
         for _ in 0..self.waiting.len() {
-            let Some((path, entry)) = self.waiting.pop_front() else { break };
-            let begun = Instant::now();
-            if let Some(author) = entry.author().and_then(|author| others.get(&author)) {
-                let since = self.deferred.remove(&path).unwrap_or(begun);
-                let is_heard = author.heard_at.is_some_and(|at| at.elapsed() < PATIENCE);
-                let is_news = replica.with_index(|index| index.hash_of(&path))
-                    != entry.content.map(|content| content.hash);
-                if is_news && is_heard && author.complete_at < Some(since) && since.elapsed() < PATIENCE {
-                    self.deferred.insert(path.clone(), since);
-                    self.waiting.push_back((path, entry));
-                    continue;
-                }
+            if let Some(next) = self.begin_batch(replica, others, &ask) {
+                batch = next;
             }
+            let Some(change) = self.waiting.pop_front() else { break };
+            let (begun, path) = (Instant::now(), &change.path);
+            if self.waits_for_author(replica, others, &change) {
+                self.deferred.entry(path.clone()).or_insert(begun);
+                self.waiting.push_back(change);
+                continue;
+            }
+            self.deferred.remove(path);
             let read = |offset| {
                 let is_in_time =
                     begun.elapsed() < FETCH_GRACE + Duration::from_millis(offset / FETCH_BYTES_PER_MS_MIN);
@@ -80,20 +88,21 @@ impl Follower {
                     Some(_) | None => Err(io::ErrorKind::TimedOut.into()),
                 }
             };
-            let taken = replica.take(peer, &path, &entry, read);
-            self.failure.take_if(|(failed, _)| *failed == path && taken.is_ok());
+            let taken = replica.take(peer, path, &change.entry, &mut batch, read);
+            self.failure.take_if(|(failed, _)| failed == path && taken.is_ok());
             if let Err(error) = &taken {
                 self.failure.get_or_insert_with(|| (path.clone(), crate::base::disk::explain(error)));
             }
             match taken {
                 Ok(true) => self.has_progress = true,
-                Ok(false) | Err(_) => self.waiting.push_back((path, entry)),
+                Ok(false) | Err(_) => self.waiting.push_back(change),
             }
-            if Instant::now() >= end && !self.waiting.is_empty() {
+            if Instant::now() >= end && self.waiting.front().is_some_and(|next| !batch.has(&next.path)) {
                 return self.has_progress;
             }
         }
-        if self.waiting.is_empty() {
+        // The failure of a sync shows when the index is stored.
+        if self.waiting.is_empty() && replica.sync().is_ok() {
             (self.complete_at, self.failure) = (self.listed_at.or(self.complete_at), None);
             self.deferred.clear();
             if self.listed_at.is_some() {
@@ -101,6 +110,45 @@ impl Follower {
             }
         }
         self.has_progress && self.listed_at.is_none()
+    }
+
+    fn waits_for_author(&self, replica: &Replica, others: &BTreeMap<NodeId, Self>, change: &Change) -> bool {
+        let Change { path, entry, .. } = change;
+        let Some(author) = entry.author().and_then(|author| others.get(&author)) else { return false };
+        let since = self.deferred.get(path).copied().unwrap_or_else(Instant::now);
+        let is_heard = author.heard_at.is_some_and(|at| at.elapsed() < PATIENCE);
+        let is_news =
+            replica.with_index(|index| index.hash_of(path)) != entry.content.map(|content| content.hash);
+        is_news && is_heard && author.complete_at < Some(since) && since.elapsed() < PATIENCE
+    }
+
+    /// Fetches the small files among the next changes, if the very next one is such a file.
+    fn begin_batch(
+        &mut self,
+        replica: &Replica,
+        others: &BTreeMap<NodeId, Self>,
+        ask: impl Fn(Question) -> Option<Answer>,
+    ) -> Option<Batch> {
+        // A peer that is beyond its quota would send everything in vain.
+        if self.failure.is_some() && !self.has_progress {
+            return None;
+        }
+        let mut wanted = Wanted::default();
+        for place in 0..BATCH_FILES_MAX {
+            let is_due =
+                |change: &&Change| !change.was_batched && !self.waits_for_author(replica, others, change);
+            let is_added =
+                self.waiting.get(place).filter(is_due).is_some_and(|Change { path, entry, .. }| {
+                    replica.lacks(path, entry).is_some_and(|content| wanted.add(path, content))
+                });
+            match self.waiting.get_mut(place) {
+                Some(change) if is_added => change.was_batched = true,
+                _ if place == 0 => return None,
+                _ => {}
+            }
+        }
+        // Each file meets the same error again, and reports it.
+        replica.tree().and_then(|tree| wanted.fetch(&tree, ask)).ok()
     }
 
     /// Returns whether the peer answers.
@@ -115,8 +163,12 @@ impl Follower {
             };
             // A new run lists everything again.
             let paths = BTreeSet::from_iter(entries.iter().map(|(path, _)| path));
-            self.waiting.retain(|(path, _)| next.run == self.cursor.run && !paths.contains(path));
-            self.waiting.extend(entries);
+            self.waiting.retain(|change| next.run == self.cursor.run && !paths.contains(&change.path));
+            self.waiting.extend(entries.into_iter().map(|(path, entry)| Change {
+                path,
+                entry,
+                was_batched: false,
+            }));
             self.listed_at =
                 complete_ms_ago.and_then(|ms| asked.checked_sub(Duration::from_millis(ms.into())));
             (self.cursor, self.heard_at) = (next, Some(asked));

@@ -5,6 +5,8 @@ use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::{Entry, FilePath};
 
 pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
+/// So many of the longest paths fit into a frame.
+pub(super) const BATCH_FILES_MAX: usize = 250;
 
 /// How far a server has read a peer's changes.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -30,6 +32,8 @@ pub(super) enum Question {
     },
     /// Like `Version`, and the asker waits until the peer has fetched its snapshot. From mesh version 11 on.
     Hurry,
+    /// So many bytes from the start of each file of a directory; one chunk in all. An older release does not answer.
+    ReadMany(Vec<(FilePath, u64)>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,6 +58,8 @@ pub(super) enum Answer {
         bytes: u64,
         hashes: Vec<[u8; 32]>,
     },
+    /// In the order of the question. One that is gone is empty.
+    Files(Vec<serde_bytes::ByteBuf>),
 }
 
 #[cfg(test)]
@@ -93,5 +99,8 @@ mod tests {
             answers.map(|answer| encode(&answer, 99).unwrap()),
             [&[1, 3, 0, 5][..], &[1, 4, 0, 0, 0, 0, 6, 0]]
         );
+        let path = FilePath::try_from(vec![b'f']).unwrap();
+        assert_eq!(encode(&Question::ReadMany(vec![(path, 9)]), 99).unwrap(), [1, 6, 1, 1, b'f', 9]);
+        assert_eq!(encode(&Answer::Files(vec![vec![6].into()]), 99).unwrap(), [1, 5, 1, 1, 6]);
     }
 }

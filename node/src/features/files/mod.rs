@@ -5,6 +5,7 @@
 //!
 //! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
 
+mod batch;
 mod brake;
 mod databases;
 mod directory;

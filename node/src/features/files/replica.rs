@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Metadata};
-use std::io::{self, Read as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -19,11 +19,12 @@ use stead_proto::features::files::{Content, Entry, FilePath, Merge};
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
 
+use super::batch::Batch;
 use super::index::{Index, Known};
 use super::intake::Receiver;
-use super::messages::{Answer, CHUNK_BYTES, Cursor, Question};
+use super::messages::{Answer, BATCH_FILES_MAX, CHUNK_BYTES, Cursor, Question};
 use super::trash::{Trash, make_directory};
-use super::tree::{Partial, Tree, Unusable, modified_unix_ms};
+use super::tree::{Staged, Tree, Unusable, length, modified_unix_ms};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room, explain};
 
@@ -53,6 +54,8 @@ struct Inner {
     scanned: Option<(Arc<Tree>, Instant)>,
     /// The files that are gone or were replaced by older ones, and that the index still has as they were.
     lost: BTreeMap<FilePath, Option<Stamp>>,
+    /// The index has files of a batch whose names a power cut could undo.
+    is_unsynced: bool,
 }
 
 /// How a scan treats a mass deletion.
@@ -103,7 +106,23 @@ impl Replica {
         self.inner_mut().index.files.retain(|_, known| !known.entry.is_expired(now));
         make_directory(&self.home)?;
         self.trash().expire(now);
+        // Otherwise a file that a power cut takes would count as deleted, on all servers.
+        self.sync()?;
         self.inner().index.store(&self.home.join("index"))
+    }
+
+    /// Afterwards, all that was taken is on the disk.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        if self.inner().is_unsynced {
+            self.tree()?.sync()?;
+            self.inner_mut().is_unsynced = false;
+        }
+        Ok(())
+    }
+
+    /// The directory, if the last scan could use it.
+    pub(super) fn tree(&self) -> io::Result<Arc<Tree>> {
+        Ok(self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?.0)
     }
 
     /// Brings the index up to date. The error completes a sentence that begins with the directory's path.
@@ -133,11 +152,18 @@ impl Replica {
                 Answer::Changes { entries, next: Cursor { run: inner.run, sequence }, complete_ms_ago }
             }
             Question::Read { path, offset } => {
-                let is_listed =
-                    inner.index.files.get(path).is_some_and(|known| known.entry.content.is_some());
                 drop(inner);
-                let file = tree.read(path).ok().flatten().filter(|_| is_listed);
-                Answer::Data(file.and_then(|file| read_chunk(file, *offset).ok()).unwrap_or_default())
+                Answer::Data(self.read_for_peer(&tree, path, *offset, CHUNK_BYTES))
+            }
+            Question::ReadMany(files) => {
+                drop(inner);
+                let mut left_bytes = CHUNK_BYTES;
+                let read = |(path, bytes): &(FilePath, u64)| {
+                    let data = self.read_for_peer(&tree, path, 0, left_bytes.min(*bytes));
+                    left_bytes -= length(&data);
+                    data.into()
+                };
+                Answer::Files(files.iter().take(BATCH_FILES_MAX).map(read).collect())
             }
             Question::Version | Question::Hurry | Question::Snapshot | Question::Blocks { .. } => {
                 Answer::Unready
@@ -145,16 +171,28 @@ impl Replica {
         }
     }
 
-    /// Merges a peer's entry. `read` fetches its file from an offset. Returns `false` if either side has changed
+    /// What [`Self::take`] would fetch for a peer's entry, as far as the index knows.
+    pub(super) fn lacks(&self, path: &FilePath, entry: &Entry) -> Option<Content> {
+        let (now, own) = (clock::unix_ms(), self.known(path).map(|known| known.entry));
+        match entry.merge(own.as_ref(), now) {
+            Merge::Take(next) | Merge::TakeBeside(next) => {
+                self.arriving(&next).filter(|_| entry.is_plausible(now))
+            }
+            Merge::Ignore | Merge::Repeat | Merge::Note(_) => None,
+        }
+    }
+
+    /// Merges a peer's entry. Unless `batch` has its file, `read` fetches that from an offset. Returns `false` if either side has changed
     /// the file meanwhile, so that it must be tried again.
     pub(super) fn take(
         &self,
         from: NodeId,
         path: &FilePath,
         entry: &Entry,
+        batch: &mut Batch,
         read: impl FnMut(u64) -> io::Result<Vec<u8>>,
     ) -> io::Result<bool> {
-        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let tree = self.tree()?;
         let decide = || {
             let is_database = !self.refresh(&tree, path)?;
             let own = self.known(path).map(|known| known.entry);
@@ -200,9 +238,10 @@ impl Replica {
             return Err(io::Error::other(format!("the directory {}", Unusable::TooManyFiles)));
         }
         let admitted = self.receiver.admit(from, &self.path, path, [old, next.content])?;
-        let arriving =
-            next.content.map(|content| Content { mode: self.receiver.rules.mode(content.mode), ..content });
-        let fetched = arriving.map(|content| fetch(tree.begin()?, &content, read)).transpose()?;
+        let obtain = |content| {
+            batch.take(path, &content).map_or_else(|| fetch(&tree, &content, read), |staged| Ok(Some(staged)))
+        };
+        let fetched = self.arriving(next).map(obtain).transpose()?;
         if fetched.as_ref().is_some_and(Option::is_none) {
             return Ok(false);
         }
@@ -215,7 +254,10 @@ impl Replica {
         if beside.is_some() || fetched.is_none() {
             tree.remove(path, beside.as_ref())?;
         }
-        fetched.flatten().map(|partial| tree.install(&partial, path)).transpose()?;
+        if let Some(staged) = fetched.flatten() {
+            self.inner_mut().is_unsynced |= staged.is_in_batch();
+            tree.install(&staged, path)?;
+        }
         self.inner_mut().files += usize::from(old.is_none() || beside.is_some());
         self.inner_mut().index.put(path, next.clone(), None);
         self.receiver.record(admitted).map(|()| true)
@@ -223,7 +265,7 @@ impl Replica {
 
     /// Has the lost files fetched again, for the request with this log index. Older ones in their places go to the trash.
     pub(super) fn reject(&self, index: u64) -> io::Result<()> {
-        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let tree = self.tree()?;
         let lost = self.inner().lost.clone();
         self.receiver.begin_filling()?;
         for path in lost.keys() {
@@ -241,7 +283,7 @@ impl Replica {
 
     /// Puts back what has come to the trash since that time, for the request with this log index. Returns how many files.
     pub(super) fn restore(&self, index: u64, unix_ms: u64) -> io::Result<u32> {
-        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let tree = self.tree()?;
         let mut count = 0_u32;
         for (path, place) in self.trash().since(unix_ms) {
             self.put_back(&tree, index, &path, Some(&place))?;
@@ -252,7 +294,7 @@ impl Replica {
 
     /// Takes back a peer's changes, for the request with this log index. Returns of how many files.
     pub(super) fn undo(&self, index: u64, undo: Undo) -> io::Result<u32> {
-        let (tree, _) = self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?;
+        let tree = self.tree()?;
         let runs = super::journal::runs(self.trash(), undo);
         let mut count = 0_u32;
         // A file that was added may have the name of a directory that comes back, or the reverse.
@@ -279,7 +321,7 @@ impl Replica {
         ensure_room(&partial.file, found.len())?;
         io::copy(&mut kept, &mut partial.file)?;
         partial.seal(mode_of(&found), clock::unix_ms())?;
-        tree.install(&partial, path)
+        tree.install(&partial.staged, path)
     }
 
     fn scan_tree(&self, tree: &Tree, braking: Braking) -> Result<Scan, Unusable> {
@@ -402,6 +444,18 @@ impl Replica {
         }
     }
 
+    /// Empty if the file is gone, or peers were not told of it.
+    fn read_for_peer(&self, tree: &Tree, path: &FilePath, offset: u64, bytes_max: u64) -> Vec<u8> {
+        let is_listed = self.inner().index.hash_of(path).is_some();
+        let file = tree.read(path).ok().flatten().filter(|_| is_listed);
+        file.and_then(|file| read_chunk(file, offset, bytes_max).ok()).unwrap_or_default()
+    }
+
+    /// The content of a peer's entry, with the mode that it gets here.
+    fn arriving(&self, entry: &Entry) -> Option<Content> {
+        entry.content.map(|content| Content { mode: self.receiver.rules.mode(content.mode), ..content })
+    }
+
     fn known(&self, path: &FilePath) -> Option<Known> {
         self.inner().index.files.get(path).cloned()
     }
@@ -437,7 +491,7 @@ fn look(tree: &Tree, path: &FilePath, known: Option<&Known>) -> io::Result<Found
     // A file that changes meanwhile has another stamp at the next scan, and no peer gets this content.
     let (mut hash, mut bytes) = (Sha256::new(), 0);
     while bytes < found.len()
-        && let chunk = read_chunk(&file, bytes)?
+        && let chunk = read_chunk(&file, bytes, CHUNK_BYTES)?
         && !chunk.is_empty()
     {
         hash.update(&chunk);
@@ -467,38 +521,25 @@ fn is_database(file: &mut File) -> io::Result<bool> {
 
 /// `None` if the peer's file has another content by now.
 fn fetch(
-    mut partial: Partial,
+    tree: &Tree,
     content: &Content,
-    mut read: impl FnMut(u64) -> io::Result<Vec<u8>>,
-) -> io::Result<Option<Partial>> {
-    let (mut hash, mut bytes) = (Sha256::new(), 0);
-    ensure_room(&partial.file, content.bytes)?;
-    while bytes < content.bytes {
-        let mut chunk = read(bytes)?;
-        // A file that has only grown still has this content at its start.
-        chunk.truncate(usize::try_from(content.bytes - bytes).unwrap_or(usize::MAX));
-        if chunk.is_empty() {
-            return Ok(None);
-        }
-        hash.update(&chunk);
-        partial.file.write_all(&chunk)?;
-        bytes += length(&chunk);
+    read: impl FnMut(u64) -> io::Result<Vec<u8>>,
+) -> io::Result<Option<Staged>> {
+    let mut partial = tree.begin()?;
+    if !partial.fill(content, read)? {
+        return Ok(None);
     }
-    (hash.finalize() == content.hash)
-        .then(|| partial.seal(content.mode, content.modified_unix_ms).map(|()| partial))
-        .transpose()
+    // After a power cut, an empty file would pass for a change.
+    partial.file.sync_all()?;
+    Ok(Some(partial.staged))
 }
 
-fn read_chunk(mut file: impl io::Read + io::Seek, offset: u64) -> io::Result<Vec<u8>> {
+fn read_chunk(mut file: impl io::Read + io::Seek, offset: u64, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut chunk = Vec::new();
     file.seek(SeekFrom::Start(offset))?;
-    file.take(CHUNK_BYTES).read_to_end(&mut chunk).map(|_| chunk)
+    file.take(bytes_max).read_to_end(&mut chunk).map(|_| chunk)
 }
 
 fn mode_of(file: &Metadata) -> u16 {
     u16::try_from(file.mode() & 0o777).unwrap_or_default()
-}
-
-fn length(bytes: &[u8]) -> u64 {
-    u64::try_from(bytes.len()).unwrap_or(u64::MAX)
 }

@@ -1,5 +1,6 @@
 //! Servers with real directories, which call each other directly.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
@@ -16,7 +17,9 @@ use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::id::NodeId;
 use stead_proto::limits::DAY_MS;
 
+use super::batch::Batch;
 use super::follower::Follower;
+use super::messages::{Answer, BATCH_FILES_MAX, CHUNK_BYTES, Question};
 use super::replica::{Braking, Replica};
 
 const NOBODY: u32 = 65_534;
@@ -79,6 +82,57 @@ fn many_files_and_a_large_one_arrive_with_their_modes_and_times() {
     let [there, here] = [0, 1].map(|at| fs::metadata(all[at].path("large")).unwrap());
     assert_eq!((here.mode() & 0o7777, here.mtime(), here.uid()), (0o640, there.mtime(), there.uid()));
     assert_eq!(there.mode() & 0o777, 0o750, "the lost bits are no change");
+}
+
+#[test]
+fn small_files_travel_in_batches() {
+    let all = with_files(300);
+    let questions = pull_through(&all, Some);
+    // Two pages of changes, and two batches.
+    assert_eq!(questions, 4);
+    assert!(all[0].files() == all[1].files());
+}
+
+#[test]
+fn files_arrive_whatever_the_answer_to_a_batch_is() {
+    let spoilers: [fn(Vec<serde_bytes::ByteBuf>) -> Option<Answer>; 4] = [
+        // As from an older release.
+        |_| None,
+        |files| Some(Answer::Files(files.into_iter().rev().collect())),
+        |files| Some(Answer::Files(files.into_iter().take(3).collect())),
+        |files| Some(Answer::Files(vec![vec![b'1'; 99].into(); 2 * files.len()])),
+    ];
+    for spoil in spoilers {
+        let all = with_files(12);
+        pull_through(
+            &all,
+            |answer| if let Answer::Files(files) = answer { spoil(files) } else { Some(answer) },
+        );
+        assert_eq!(all[0].files(), all[1].files());
+    }
+}
+
+#[test]
+fn a_batch_gives_a_hostile_peer_one_chunk_and_no_unlisted_file() {
+    let [mut server] = servers();
+    server.write("large", &"0123456789".repeat(40_000));
+    server.scan();
+    server.write("unlisted", "secret");
+    let names = ["unlisted"].into_iter().chain(["large"; 1_000]);
+    let asked = names.map(|name| (FilePath::try_from(Vec::from(name)).unwrap(), u64::MAX)).collect();
+    let Answer::Files(files) = server.replica.answer(&Question::ReadMany(asked)) else { panic!("no files") };
+    let bytes = u64::try_from(files.iter().map(|file| file.len()).sum::<usize>()).unwrap();
+    assert_eq!((files[0].len(), files.len(), bytes), (0, BATCH_FILES_MAX, CHUNK_BYTES));
+}
+
+#[test]
+fn a_scan_removes_the_batch_of_an_agent_that_has_died() {
+    let [mut server] = servers();
+    [".stead-partial", ".stead-partial17", ".stead-partial17.snapshot"]
+        .iter()
+        .for_each(|name| server.write(name, ""));
+    server.scan();
+    assert_eq!(Vec::from_iter(server.files().into_keys()), [".stead-partial17.snapshot"]);
 }
 
 #[test]
@@ -294,7 +348,9 @@ fn a_hostile_peer_gets_through_no_link_and_installs_no_false_content() {
         let entry = Entry { version: vec![(NodeId(9), at)], content: Some(content) };
         server
             .replica
-            .take(id(9), &FilePath::try_from(Vec::from(path)).unwrap(), &entry, |_| Ok(sent.into()))
+            .take(id(9), &FilePath::try_from(Vec::from(path)).unwrap(), &entry, &mut Batch::default(), |_| {
+                Ok(sent.into())
+            })
             .ok()
     };
     assert_eq!(
@@ -370,6 +426,30 @@ fn pull(all: &mut [Server], to: usize, from: usize) {
     );
     assert_eq!(follower.failure, None);
     all[to].followers.insert(id(from), follower);
+}
+
+/// The first server has so many small files.
+fn with_files(count: usize) -> [Server; 2] {
+    let mut all = servers();
+    (0..count).for_each(|number| all[0].write(&format!("d/{number}"), &number.to_string()));
+    all.iter_mut().for_each(Server::scan);
+    all
+}
+
+/// The second server pulls once, and gets what `network` makes of each answer. Returns how often it has asked.
+fn pull_through([from, to]: &[Server; 2], network: impl Fn(Answer) -> Option<Answer>) -> u32 {
+    let questions = Cell::new(0);
+    let ask = |question| {
+        questions.set(questions.get() + 1);
+        network(from.replica.answer(&question))
+    };
+    Follower::default().pull(
+        &to.replica,
+        (id(0), &to.followers),
+        ask,
+        Instant::now() + Duration::from_secs(60),
+    );
+    questions.get()
 }
 
 /// Enough rounds for a conflict between three, and for the copies of its losers.

@@ -8,22 +8,24 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
+use sha2::{Digest as _, Sha256};
 use stead_proto::features::files::spec::Intake;
-use stead_proto::features::files::{FilePath, RESERVED};
+use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 use tokio::process::Command;
 
-use crate::base::disk::Stamp;
+use crate::base::disk::{Stamp, ensure_room};
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
-use crate::base::sys;
+use crate::base::{random, sys};
 
 /// Holds the ID of the index that describes this directory.
 const MARKER: &str = ".stead-files";
-/// A file that is being fetched. There is one at a time.
+/// A file that is being fetched. Those of a batch have a number after this.
 const PARTIAL: &str = ".stead-partial";
 
 /// Why a directory cannot be shared. Each text completes a sentence that begins with its path.
@@ -61,7 +63,7 @@ impl Unusable {
 pub(crate) struct Tree {
     /// Leads to `root` through /proc. The owner may have no access to a directory above it, as with Docker's volumes.
     path: PathBuf,
-    root: File,
+    root: Arc<File>,
     /// User and group.
     pub(crate) owner: (u32, u32),
     /// New directories get that of the root.
@@ -76,10 +78,16 @@ pub(super) struct Walk {
     pub(super) failure: Option<String>,
 }
 
-/// A file under construction, in the top directory. It is deleted unless it is installed.
+/// A file under construction.
 pub(super) struct Partial {
     pub(super) file: File,
-    directory: File,
+    pub(super) staged: Staged,
+}
+
+/// The name of a file in the top directory. It is deleted unless it is installed.
+pub(super) struct Staged {
+    directory: Arc<File>,
+    name: String,
 }
 
 impl Tree {
@@ -98,7 +106,7 @@ impl Tree {
             return Err(Unusable::OwnedByRoot);
         }
         let path = no_follow::path_of(&root);
-        Ok(Self { path, root, owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
+        Ok(Self { path, root: root.into(), owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
     }
 
     /// A program of the owner, which starts in this directory. `path` is the one with which that was opened.
@@ -165,16 +173,26 @@ impl Tree {
     }
 
     pub(super) fn begin(&self) -> io::Result<Partial> {
-        Ok(Partial { file: self.create(PARTIAL)?, directory: self.root.try_clone()? })
+        self.begin_as(PARTIAL.into())
     }
 
-    /// Follows [`Partial::seal`].
-    pub(super) fn install(&self, partial: &Partial, path: &FilePath) -> io::Result<()> {
+    /// One of many files. [`Self::sync`] must come before they are installed, and again before the index is stored.
+    pub(super) fn begin_in_batch(&self) -> io::Result<Partial> {
+        self.begin_as(format!("{PARTIAL}{}", random::number()))
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(&self.root)?)
+    }
+
+    /// The content must be on the disk.
+    pub(super) fn install(&self, staged: &Staged, path: &FilePath) -> io::Result<()> {
         self.as_owner(|| {
             let (directory, name) = (self.make_parent(path)?, path.parts().1);
             // An empty directory gives way.
             let _ = unlinkat(&directory, name, AtFlags::REMOVEDIR);
-            rename((&partial.directory, PARTIAL.as_bytes()), (&directory, name))
+            renameat(&staged.directory, &staged.name, &directory, name)?;
+            if staged.is_in_batch() { Ok(()) } else { directory.sync_all() }
         })
     }
 
@@ -239,6 +257,10 @@ impl Tree {
             .min()
     }
 
+    fn begin_as(&self, name: String) -> io::Result<Partial> {
+        Ok(Partial { file: self.create(&name)?, staged: Staged { directory: self.root.clone(), name } })
+    }
+
     fn list(&self, directory: &Path, walk: &mut Walk, directories: &mut Vec<PathBuf>) -> io::Result<()> {
         for entry in fs::read_dir(directory)?.take(FILES_MAX + 2) {
             let entry = entry?;
@@ -252,7 +274,7 @@ impl Tree {
                 Ok(path) if found.is_file() => walk.files.push((path, Stamp::of(&found))),
                 Ok(_) if found.is_dir() => directories.push(full),
                 // An agent has died while it was fetching.
-                Err(_) if entry.file_name() == PARTIAL => drop(fs::remove_file(full)),
+                Err(_) if is_partial(entry.file_name().as_bytes()) => drop(fs::remove_file(full)),
                 Err(_) if entry.file_name().as_bytes().starts_with(RESERVED.as_bytes()) => {}
                 Ok(_) | Err(_) => walk.skipped = walk.skipped.saturating_add(1),
             }
@@ -283,17 +305,58 @@ impl Tree {
 impl Partial {
     /// The file is on the disk before it has its name: after a power cut, an empty one would pass for a change.
     pub(super) fn seal(&self, mode: u16, modified_unix_ms: u64) -> io::Result<()> {
+        self.describe(mode, modified_unix_ms)?;
+        self.file.sync_all()
+    }
+
+    /// Writes what `read` fetches from each offset, without a sync. Returns `false` if that is another content.
+    pub(super) fn fill(
+        &mut self,
+        content: &Content,
+        mut read: impl FnMut(u64) -> io::Result<Vec<u8>>,
+    ) -> io::Result<bool> {
+        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        ensure_room(&self.file, content.bytes)?;
+        while bytes < content.bytes {
+            let mut chunk = read(bytes)?;
+            // A file that has only grown still has this content at its start.
+            chunk.truncate(usize::try_from(content.bytes - bytes).unwrap_or(usize::MAX));
+            if chunk.is_empty() {
+                return Ok(false);
+            }
+            hash.update(&chunk);
+            self.file.write_all(&chunk)?;
+            bytes += length(&chunk);
+        }
+        self.describe(content.mode, content.modified_unix_ms)?;
+        Ok(hash.finalize() == content.hash)
+    }
+
+    fn describe(&self, mode: u16, modified_unix_ms: u64) -> io::Result<()> {
         self.file.set_permissions(Permissions::from_mode(u32::from(mode) & 0o777 | 0o400))?;
         let modified = UNIX_EPOCH.checked_add(Duration::from_millis(modified_unix_ms));
-        self.file.set_modified(modified.unwrap_or(UNIX_EPOCH))?;
-        self.file.sync_all()
+        self.file.set_modified(modified.unwrap_or(UNIX_EPOCH))
     }
 }
 
-impl Drop for Partial {
-    fn drop(&mut self) {
-        let _ = unlinkat(&self.directory, PARTIAL, AtFlags::empty());
+impl Staged {
+    pub(super) fn is_in_batch(&self) -> bool {
+        self.name != PARTIAL
     }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        let _ = unlinkat(&self.directory, &self.name, AtFlags::empty());
+    }
+}
+
+pub(super) fn length(bytes: &[u8]) -> u64 {
+    u64::try_from(bytes.len()).unwrap_or(u64::MAX)
+}
+
+fn is_partial(name: &[u8]) -> bool {
+    name.strip_prefix(PARTIAL.as_bytes()).is_some_and(|number| number.iter().all(u8::is_ascii_digit))
 }
 
 pub(super) fn modified_unix_ms(file: &Metadata) -> u64 {

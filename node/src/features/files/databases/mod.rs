@@ -101,7 +101,10 @@ impl Offer {
                     .and_then(|snapshot| snapshot.read(*first, *count).ok())
                     .map_or(Answer::Unready, Answer::Data)
             }
-            (Question::Snapshot | Question::Changes(_) | Question::Read { .. }, _) => Answer::Unready,
+            (
+                Question::Snapshot | Question::Changes(_) | Question::Read { .. } | Question::ReadMany(_),
+                _,
+            ) => Answer::Unready,
         }
     }
 

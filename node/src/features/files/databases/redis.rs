@@ -160,7 +160,7 @@ impl Redis {
                 let mut partial = self.tree.begin()?;
                 io::copy(content, &mut partial.file)?;
                 partial.seal(MODE, clock::unix_ms())?;
-                self.tree.install(&partial, path)
+                self.tree.install(&partial.staged, path)
             })?;
         }
         let mut others = self.list()?.into_iter().filter(|(path, _)| !paths.contains(path));
