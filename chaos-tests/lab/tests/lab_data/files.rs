@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use stead_lab::lab::database::DatabaseLab;
+use stead_lab::lab::database::first_copy::Uploads;
+use stead_lab::lab::database::{DatabaseLab, Disks};
+use stead_proto::features::database::spec::Engine;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_test_attribute::needs;
 
-use crate::databases::run;
+use crate::databases::{PROGRAM, run};
 
 const UPLOADS: &str = "/run/database/uploads";
 
@@ -65,6 +67,32 @@ fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
         })
         .map(drop)
     });
+}
+
+#[needs(root, "pg_lsclusters", "mkfs.ext4")]
+#[test]
+fn a_power_cut_during_the_first_copy_changes_no_file() {
+    let result = cut_power_during_the_first_copy();
+    assert!(result.is_ok(), "{result:?}");
+}
+
+fn cut_power_during_the_first_copy() -> anyhow::Result<()> {
+    let mut lab = DatabaseLab::begin(PROGRAM.as_ref(), Engine::Postgres, Disks::Large)?;
+    let uploads = Uploads { name: "uploads", files: 2_000, file_bytes: 100 };
+    uploads.make(&mut lab)?;
+    let original = uploads.checksum(&mut lab, 0)?;
+    uploads.share(&mut lab)?;
+    // By its report, b has stored its index, which is on another disk.
+    lab.until("b has some files", |lab| Ok((uploads.arrived(lab)?.files > 0).then_some(())))?;
+    lab.server(1)?.cut_power()?;
+    lab.server(1)?.boot()?;
+    lab.until("b has all files", |lab| {
+        let seen = uploads.arrived(lab)?;
+        ensure!(seen.files == uploads.files && seen.has_all(2) && seen.problem.is_none(), "{seen:?}");
+        Ok(Some(()))
+    })?;
+    assert_eq!([uploads.checksum(&mut lab, 0)?, uploads.checksum(&mut lab, 1)?], [original.as_str(); 2]);
+    lab.end()
 }
 
 #[needs(root, "pg_lsclusters", "restic", "sqlite3")]

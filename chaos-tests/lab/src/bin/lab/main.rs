@@ -7,6 +7,7 @@ mod chaos;
 mod commits;
 mod data;
 mod deploy_walk;
+mod distances;
 mod failover;
 mod figures;
 mod flood;
@@ -33,6 +34,7 @@ enum Command {
     Data(data::Arguments),
     /// Deploy meshes over real SSH, and interrupt a deployment at each step.
     DeployWalk,
+    Distances(distances::Options),
     Failover(failover::Options),
     Figures(figures::Options),
     Flood(flood::Options),
@@ -59,6 +61,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Commits(options) => commits::main(options),
         Command::Data(options) => data::main(options),
         Command::DeployWalk => deploy_walk::main().map(|()| ExitCode::SUCCESS),
+        Command::Distances(options) => distances::main(options),
         Command::Failover(options) => failover::main(options),
         Command::Figures(options) => figures::main(options),
         Command::Flood(options) => flood::main(options),

@@ -9,6 +9,7 @@ pub mod compare;
 mod container;
 mod engine;
 pub mod fault;
+pub mod first_copy;
 mod server;
 pub mod wiki;
 

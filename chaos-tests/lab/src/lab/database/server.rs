@@ -64,6 +64,8 @@ pub enum Disks {
     Shared,
     /// Each on a small file system of its own, which can be filled or lose its power, and with its own time of day.
     Own,
+    /// The same with room for shared files, which leave 1 GiB free.
+    Large,
 }
 
 /// Some of a server's processes.
@@ -91,11 +93,11 @@ impl Server {
         let node = mesh.player(i)?;
         let (disk, init) =
             (node.directory().join("database"), [MOUNT, &dialect.boot.concat(), SERVE].concat());
-        if disks == Disks::Own {
+        if disks != Disks::Shared {
             let made = Command::new("mkfs.ext4")
                 .args(["-q", "-m", "0"])
                 .arg(&disk)
-                .arg("1G")
+                .arg(if disks == Disks::Large { "2G" } else { "1G" })
                 .output()
                 .context("mkfs.ext4")?;
             ensure!(made.status.success(), "{made:?}");
