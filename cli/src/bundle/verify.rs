@@ -110,9 +110,7 @@ pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String
 fn cluster(genesis: &[u8]) -> [u8; 32] {
     let mut hash = Context::new(&SHA256);
     hash.update(b"stead genesis");
-    // Always hash version 1, so that the id does not change with the wire version.
-    hash.update(&[1]);
-    hash.update(genesis.get(1..).unwrap_or_default());
+    hash.update(genesis);
     let mut cluster = [0; 32];
     cluster.copy_from_slice(hash.finish().as_ref());
     cluster
