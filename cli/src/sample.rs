@@ -421,6 +421,7 @@ fn answer(id: u64, state: &State) -> Status {
         ready: id != 3,
         holding_page: false,
         trouble: None,
+        lease_ms: None,
     };
     Status {
         node: NodeId(id),
@@ -443,6 +444,7 @@ fn answer(id: u64, state: &State) -> Status {
         recipients: Vec::new(),
         readable: BTreeMap::new(),
         vendor: String::new(),
+        votes_in_ms: 0,
     }
 }
 

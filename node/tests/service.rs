@@ -442,6 +442,34 @@ async fn a_pause_shorter_than_two_timeouts_raises_no_alarm() {
 }
 
 #[tokio::test]
+async fn a_fast_application_that_answers_no_visitor_is_down_before_its_checks_fail_and_only_once() {
+    let application = Application::anywhere().await;
+    let service = with_restart(http("web", application.port()), &["/bin/true"]);
+    let (services, mut events) = run(vec![service]).await;
+    services.set_cheap_to_move(["web".parse().unwrap()].into());
+    until(&mut events, "web", "healthy").await;
+    let pause = async || {
+        application.answer_with(0);
+        let mut visitor = TcpStream::connect(application.address).await.unwrap();
+        visitor.write_all(b"GET /").await.unwrap();
+        (visitor, Instant::now())
+    };
+    let (_visitor, begun) = pause().await;
+    // By the usual rule it would be ailing first, and be restarted.
+    assert_eq!(timeout(SOON, events.recv()).await.unwrap().unwrap().verdict.word(), "down");
+    application.answer_with(200);
+    assert!(begun.elapsed() < time_limit(500), "{:?}", begun.elapsed());
+    until(&mut events, "web", "healthy").await;
+
+    let _visitor = pause().await;
+    assert_eq!(
+        timeout(SOON, events.recv()).await.unwrap().unwrap().verdict.word(),
+        "ailing",
+        "it is known to pause"
+    );
+}
+
+#[tokio::test]
 async fn a_killed_child_is_restarted_after_its_backoff() {
     let web = WebServer::new().await;
     let (services, mut events) = run(vec![web.service()]).await;

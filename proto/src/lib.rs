@@ -29,8 +29,8 @@ pub mod state;
 pub use base::marks;
 #[cfg(not(feature = "weaken"))]
 use base::marks;
-use base::text;
 pub use base::{codec, id, limits, rules, sentences, sign, time};
+use base::{peak, text};
 pub use flood::{detect, telemetry};
 pub use lease::{config, plan};
 pub use mesh::{admin, message};

@@ -53,7 +53,7 @@ const LAB_TOOLS: &[Tool] = &[
     Tool { name: "commits", program: LAB, about: "compare the time of a durable write with etcd" },
     Tool { name: "data", program: LAB, about: "inject faults into a database, and check every acknowledged commit" },
     Tool { name: "deploy-walk", program: LAB, about: "deploy over SSH, and interrupt each step" },
-    Tool { name: "distances", program: LAB, about: "compare the first copy of a directory with rsync, between distant servers" },
+    Tool { name: "distances", program: LAB, about: "measure takeovers, files and databases between distant servers" },
     Tool { name: "failover", program: LAB, about: "measure how long visitors wait" },
     Tool { name: "figures", program: LAB, about: "run the benchmarks that have charts, and draw those" },
     Tool { name: "flood", program: LAB, about: "measure how soon a flood is throttled" },

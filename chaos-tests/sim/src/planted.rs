@@ -10,10 +10,11 @@ use crate::trials;
 use stead_proto::rules::{Rule, Rules};
 
 /// The rules without which a lease gets two holders.
-pub const LEASE: [(Rule, u64); 10] = [
+pub const LEASE: [(Rule, u64); 13] = [
     (Rule::P1, 590),
     (Rule::P2, 236),
     (Rule::P7, 88),
+    (Rule::P7Boot, 0),
     (Rule::P8, 22),
     (Rule::P8Record, 48),
     (Rule::P14Expiry, 4_849),
@@ -21,6 +22,8 @@ pub const LEASE: [(Rule, u64); 10] = [
     (Rule::P14Release, 7_047),
     (Rule::P14Wait, 29),
     (Rule::P15, 39),
+    (Rule::P18Echo, 0),
+    (Rule::P18Longest, 0),
 ];
 
 /// The rules without which a trial of the isolation quorum fails.

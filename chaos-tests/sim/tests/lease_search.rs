@@ -28,7 +28,10 @@ fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
     let seen = found.seen;
     let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];
     assert!(sometimes.iter().all(|&times| times > 100), "{seen:?}");
-    assert!(seen.gap_ns_min.is_some_and(|gap| gap >= 19_800_000), "the guard of 20 ms, on a clock 1 % fast");
+    assert!(
+        seen.gap_ns_min.is_some_and(|gap| gap >= 4_950_000),
+        "the shortest guard, 5 ms, on a clock 1 % fast"
+    );
 }
 
 #[test]
@@ -44,6 +47,21 @@ fn membership_without_its_rule_makes_two_holders() {
 #[test]
 fn a_forgetful_restart_without_silence_makes_two_holders() {
     two_holders_without(Rule::P7);
+}
+
+#[test]
+fn a_silence_that_counts_from_the_boot_after_an_earlier_agent_makes_two_holders() {
+    two_holders_without(Rule::P7Boot);
+}
+
+#[test]
+fn an_agreement_that_counts_for_a_later_length_makes_two_holders() {
+    two_holders_without(Rule::P18Echo);
+}
+
+#[test]
+fn a_promise_that_a_shorter_lease_cuts_short_makes_two_holders() {
+    two_holders_without(Rule::P18Longest);
 }
 
 #[test]

@@ -81,6 +81,7 @@ pub fn genesis(nodes: u64, lease_ms: u32) -> Genesis {
         holding: HoldingText::default(),
         forward: None,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
     };
     site.endpoints.insert(www(), spec);
     let ann =

@@ -119,6 +119,18 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_that_cannot_vote_yet_is_a_problem() {
+        let mut answers = sample::healthy();
+        sample::status(&mut answers, 2).votes_in_ms = 3_200;
+        let text = shown(&answers);
+        assert!(
+            text.contains("voter, no vote now") && text.contains("b has just started, and votes in 4 s"),
+            "{text}"
+        );
+        assert_eq!(view::mesh(&Agreement::of(&answers)).health, crate::json::Health::Degraded);
+    }
+
+    #[test]
     fn an_absence_is_shown_and_is_no_problem() {
         let mut answers = sample::healthy();
         let until_unix_ms = sample::NOW_UNIX_MS + 21 * DAY_MS;

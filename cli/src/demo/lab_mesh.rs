@@ -247,7 +247,10 @@ impl LabMesh {
     /// No leader was found in time, or the change was refused.
     pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
         let mut state = self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |mesh| {
-            Some(mesh.status(mesh.leader()?).ok()?.state).filter(|state| state.version == MeshVersion::NEWEST)
+            let Status { state, version, .. } = mesh.status(mesh.leader()?).ok()?;
+            // A mesh of an older release goes from the first version straight to its own newest.
+            let is_older = version != env!("CARGO_PKG_VERSION") && state.version != MeshVersion::default();
+            (is_older || state.version == MeshVersion::NEWEST).then_some(state)
         })?;
         change(&mut state.site);
         let act = Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() };
@@ -462,6 +465,7 @@ pub fn sample_site(address: IpAddr, lease_ms: u32) -> anyhow::Result<Site> {
         holding: HoldingText::default(),
         forward: None,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
     };
     site.endpoints.insert(www, spec);
     Ok(site)

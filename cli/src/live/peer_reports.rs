@@ -49,6 +49,7 @@ fn status_from_report(status: &Status, report: &Report) -> Status {
         recipients: Vec::new(),
         readable: Default::default(),
         vendor: String::new(),
+        votes_in_ms: 0,
     }
 }
 
@@ -64,5 +65,6 @@ fn endpoint(status: &Status, report: &Report, lease: &LeaseSeen) -> EndpointStat
         ready,
         holding_page: lease.holding.is_some() && !ready,
         trouble: None,
+        lease_ms: None,
     }
 }

@@ -16,6 +16,8 @@ pub const FRAMES_MAX: usize = 8_192;
 /// 64 KiB before segmentation offload, plus headers.
 const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
 const MILLION: u64 = 1_000_000;
+/// The usual buffer holds three offloaded frames, and would drop much of a bulk transfer.
+const SOCKET_BUFFER_BYTES: usize = 16 << 20;
 
 /// The impairment of a link, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,6 +91,9 @@ fn open(interface: u32) -> io::Result<Socket> {
     // Protocol 0 receives nothing before the bind.
     let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
     socket.set_nonblocking(true)?;
+    // Only root may exceed the limit of the system.
+    let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
+    let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
     sys::relay_frames(socket.as_fd())?;
     sys::bind_packet(socket.as_fd(), interface)?;
     Ok(socket)

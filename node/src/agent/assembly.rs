@@ -12,7 +12,7 @@ use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
 use stead_proto::features::forwarding::Forwarding;
 use stead_proto::id::NodeId;
-use stead_proto::lease::BootId;
+use stead_proto::lease::{Boot, BootId, Rules};
 use stead_proto::limits::{BACKUP_PLACES_MAX, COMMAND_FRAME_BYTES_MAX, DIRECTORIES_MAX, FILES_SERVERS_MAX};
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Event, Mesh, Records, Start, Task, Uplink};
@@ -76,7 +76,9 @@ pub(super) struct Parts<P> {
     pub(super) own: Memory,
     pub(super) run_dir: PathBuf,
     pub(super) data_dir: PathBuf,
-    pub(super) boot: BootId,
+    pub(super) boot: Boot,
+    /// The boot in which the previous agent ran, if that is known.
+    pub(super) boot_before: Option<BootId>,
     pub(super) election_timeout: Span,
     pub(super) seed: u64,
     pub(super) clock: Arc<dyn Clock>,
@@ -147,9 +149,13 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     let state = parts.overrides.view(states.borrow().clone());
     let now = clock.now();
     let (records, found) = RecordsFile::open::<Records>(&parts.run_dir.join(records_file::NAME))?;
-    let records_now = Records::resume(found, parts.boot, own.durable.1, own.incarnation == 0, now);
-    let promise_log = PromiseLog::resume(&records_now, now);
     let machine_before = read_meta::<Machine>(&consensus, MACHINE_KEY)?;
+    let boot_before =
+        parts.boot_before.filter(|_| parts.machine.is_some() && parts.machine == machine_before);
+    let forgotten_at = parts.boot.last_forgotten_promise(Rules::SOUND, boot_before, now);
+    let records_now =
+        Records::resume(found, parts.boot.id, own.durable.1, own.incarnation == 0, forgotten_at);
+    let promise_log = PromiseLog::resume(&records_now, now);
     let moved = parts.machine.zip(machine_before).is_some_and(|(here, before)| here != before);
     let mesh = Mesh::new(
         now,

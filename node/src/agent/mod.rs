@@ -13,6 +13,7 @@
 
 mod admin;
 mod assembly;
+mod boot;
 mod end;
 mod endpoint;
 mod error;

@@ -4,6 +4,7 @@ use super::admin::recovery;
 use super::assembly::begin_incarnation;
 use super::error::AgentError;
 use super::peers::rpc::PeerRaftClient;
+use super::stored::machine::replace_boot;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::base::clock::MachineClock;
@@ -16,6 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
+use stead_proto::lease::{Boot, BootId};
 use stead_proto::memory::Memory;
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
@@ -40,6 +42,9 @@ pub(super) struct Replicated {
     pub(super) overrides: Overrides,
     /// The store's position before this start.
     pub(super) own: Memory,
+    pub(super) boot: Boot,
+    /// The boot in which the previous agent ran, if that is known.
+    pub(super) boot_before: Option<BootId>,
 }
 
 impl OwnNode {
@@ -87,13 +92,15 @@ impl OwnNode {
         let consensus = Arc::new(opened.map_err(|error| AgentError::opening(config, error))?);
         consensus.set_admission_term(self.seed.as_ref().map_or(0, |seed| seed.term));
         let own = begin_incarnation(&consensus).await?;
+        let boot = super::boot::read()?;
+        let boot_before = replace_boot(&consensus, own.incarnation, boot.id).await?;
         if let Some(file) = &config.first_start {
             std::fs::remove_file(file).map_err(|source| AgentError::File { path: file.clone(), source })?;
         }
         if self.genesis.voters().contains(&self.id) {
             consensus.initialize(self.genesis.voters().into_iter().map(|id| id.0).collect()).await?;
         }
-        Ok(Replicated { consensus, states, overrides, own })
+        Ok(Replicated { boot, boot_before, consensus, states, overrides, own })
     }
 
     async fn open_store(&self, config: &Config, create: Create) -> Result<Arc<dyn Store>, AgentError> {

@@ -20,6 +20,7 @@ use stead_proto::report::{GateSeen, ServiceSeen};
 use stead_proto::seed::Seed;
 use stead_proto::service::Service;
 use stead_proto::sign::SecretKey;
+use stead_proto::site::Site;
 use stead_proto::state::State;
 use stead_proto::time::Span;
 use tokio::sync::{mpsc, watch};
@@ -39,7 +40,7 @@ use crate::base::clock::Clock;
 use crate::consensus::{Compaction, Consensus, Replica, ReplicaError, Settings, Timing, Wanted};
 use crate::features::Links;
 use crate::kernel::gate::PacketGate;
-use crate::service::{EndpointPorts, ServiceError};
+use crate::service::ServiceError;
 use crate::storage::{Create, Store};
 use crate::transport::{Datagram, Directory, Inbound, Inboxes};
 
@@ -171,7 +172,8 @@ impl Agent {
             data_dir: host.run_dir.clone(),
             history_file: HistoryFile::open(host.run_dir.join("history")),
             run_dir: host.run_dir,
-            boot: host.boot,
+            boot: stead_proto::lease::Boot { id: host.boot, began: host.clock.now() },
+            boot_before: None,
             election_timeout,
             seed: host.seed,
             clock: host.clock,
@@ -295,7 +297,7 @@ struct Health {
 }
 
 impl Prober for Health {
-    async fn probe(&mut self, services: Vec<Service>, _fronts: EndpointPorts) -> Result<(), ServiceError> {
+    async fn probe(&mut self, services: Vec<Service>, _site: &Site) -> Result<(), ServiceError> {
         let names: Vec<Name> = services.into_iter().map(|service| service.name).collect();
         self.probed.retain(|name, task| {
             let stays = names.contains(name);

@@ -10,7 +10,6 @@ use std::time::Duration;
 use stead_proto::admin::FallbackSeen;
 use stead_proto::features::forwarding::Forwarding;
 use stead_proto::id::NodeId;
-use stead_proto::lease::BootId;
 use stead_proto::mesh::{Event, Uplink};
 use stead_proto::report::NodeFault;
 use stead_proto::state::State;
@@ -178,7 +177,8 @@ impl Starting<'_> {
             own: replicated.own.clone(),
             run_dir: config.run_dir.clone(),
             data_dir: config.data_dir.clone(),
-            boot: boot_id()?,
+            boot: replicated.boot,
+            boot_before: replicated.boot_before,
             election_timeout: span(config.election_timeout),
             seed: crate::base::random::number(),
             clock: Arc::new(MachineClock),
@@ -325,21 +325,6 @@ impl Starting<'_> {
 fn bind_admin_socket(run_dir: &Path) -> Result<UnixListener, AgentError> {
     std::fs::create_dir_all(run_dir).map_err(|source| AgentError::File { path: run_dir.into(), source })?;
     socket::bind(run_dir).map_err(|(path, source)| AgentError::File { path, source })
-}
-
-fn boot_id() -> Result<BootId, AgentError> {
-    let path = Path::new("/proc/sys/kernel/random/boot_id");
-    let text =
-        std::fs::read_to_string(path).map_err(|source| AgentError::File { path: path.into(), source })?;
-    let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
-    // A boot id that is the same at each boot would make stale lease records pass for fresh ones.
-    let number = u128::from_str_radix(&digits, 16).map_err(|_| AgentError::File {
-        path: path.into(),
-        source: std::io::Error::other(
-            "no boot ID: cannot distinguish current lease records from those of an earlier boot",
-        ),
-    })?;
-    Ok(BootId(number.to_be_bytes()))
 }
 
 fn vendor() -> String {

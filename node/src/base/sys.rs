@@ -219,18 +219,23 @@ pub(crate) fn confine(command: &mut tokio::process::Command) -> io::Result<()> {
 }
 
 /// Runs `work` with the file permissions of a user and a group, on this thread alone (setfsuid(2)). Unlike a change of
-/// the real user, this does not let that user send signals to the agent. Without root, nothing changes.
+/// the real user, this does not let that user send signals to the agent. Without root, nothing changes. A call within
+/// another one for the same user costs nothing, so a loop can switch once.
 pub(crate) fn with_file_rights_of<T>((user, group): (u32, u32), work: impl FnOnce() -> T) -> io::Result<T> {
-    struct Restore((u32, u32));
+    thread_local! {
+        static SWITCHED_TO: std::cell::Cell<Option<(u32, u32)>> = const { std::cell::Cell::new(None) };
+    }
+    struct Restore((u32, u32), Option<(u32, u32)>);
     impl Drop for Restore {
         fn drop(&mut self) {
             set_file_ids(self.0);
+            SWITCHED_TO.set(self.1);
         }
     }
-    if !rustix::process::geteuid().is_root() {
+    if SWITCHED_TO.get() == Some((user, group)) || !rustix::process::geteuid().is_root() {
         return Ok(work());
     }
-    let _restore = Restore(set_file_ids((user, group)));
+    let _restore = Restore(set_file_ids((user, group)), SWITCHED_TO.replace(Some((user, group))));
     // A failure shows only in the result of the next call.
     if set_file_ids((user, group)) != (user, group) {
         return Err(io::ErrorKind::PermissionDenied.into());

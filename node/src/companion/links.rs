@@ -56,9 +56,14 @@ struct Outbound {
 }
 
 impl Links {
-    pub(super) fn open(me: NodeId, identity: &Identity, listen: SocketAddr) -> io::Result<Self> {
+    pub(super) fn open(
+        me: NodeId,
+        identity: &Identity,
+        listen: SocketAddr,
+        window_bytes: u32,
+    ) -> io::Result<Self> {
         let directory = Directory::new(BTreeMap::new());
-        let tunnel = Rc::new(Tunnel::open(identity, listen, directory.clone())?);
+        let tunnel = Rc::new(Tunnel::open(identity, listen, directory.clone(), window_bytes)?);
         let at =
             if listen.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, listen.port()).into() } else { listen };
         Ok(Self {

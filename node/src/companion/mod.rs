@@ -30,6 +30,8 @@ pub(crate) trait Companion: Sized {
     const NAME: &'static str;
     /// Its UDP port is this much above the mesh's.
     const PORT_OFFSET: u16;
+    /// Unread bytes of one stream. So many can pass in each round trip.
+    const WINDOW_BYTES: u32;
     /// The default is the empty table.
     type Table: Default + Serialize + DeserializeOwned;
     type Activity: Serialize + DeserializeOwned;
@@ -74,7 +76,7 @@ pub(crate) fn explain(what: String) -> impl FnOnce(io::Error) -> io::Error {
 
 fn start<C: Companion>() -> io::Result<(Rc<C>, UnixListener, String)> {
     let setup: Setup = serde_json::from_reader(io::stdin())?;
-    let links = Links::open(setup.me, &Identity::from_seed(setup.seed.into()), setup.listen)
+    let links = Links::open(setup.me, &Identity::from_seed(setup.seed.into()), setup.listen, C::WINDOW_BYTES)
         .map_err(explain(format!("listen on UDP port {}", setup.listen.port())))?;
     let control =
         control::listen(&setup.run_dir, C::NAME).map_err(explain("create its control socket".into()))?;

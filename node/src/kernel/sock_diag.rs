@@ -35,6 +35,8 @@ const IPPROTO_TCP: u8 = 6;
 const WANT_INFO: u8 = 1 << 1;
 const INET_DIAG_INFO: u16 = 2;
 const TIME_WAIT: u32 = 1 << 6;
+const ESTABLISHED: u32 = 1 << 1;
+const CLOSE_WAIT: u32 = 1 << 8;
 const CLOSE: u32 = 1 << 7;
 const LISTEN: u32 = 1 << 10;
 const BOUND_INACTIVE: u32 = 1 << 13;
@@ -75,6 +77,13 @@ pub(crate) struct Offered {
     pub(crate) wscale: Option<u8>,
 }
 
+/// When a connection last carried data; `None` if it never has. The resolution is up to 10 ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Exchange {
+    pub(crate) received_ms_ago: Option<u32>,
+    pub(crate) sent_ms_ago: Option<u32>,
+}
+
 /// One socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -82,6 +91,7 @@ pub(crate) struct Entry {
     /// For a listener: the length and limit of its accept queue.
     pub(crate) queue: (u32, u32),
     pub(crate) offered: Option<Offered>,
+    pub(crate) exchange: Option<Exchange>,
     /// What a descriptor of this socket links to in `/proc/PID/fd`.
     pub(crate) inode: u32,
 }
@@ -113,6 +123,11 @@ impl Diag {
     pub(crate) fn connections(&mut self, port: u16) -> Result<Vec<Entry>, DiagError> {
         let states = ALL & !(LISTEN | CLOSE | TIME_WAIT | BOUND_INACTIVE);
         self.both_families(port, states, WANT_INFO)
+    }
+
+    /// The connections of a port that its application has not closed, whether it has accepted them or not.
+    pub(crate) fn open_connections(&mut self, port: u16) -> Result<Vec<Entry>, DiagError> {
+        self.both_families(port, ESTABLISHED | CLOSE_WAIT, WANT_INFO)
     }
 
     /// The length and limit of the accept queue of the listener that the kernel would choose for `at`, if
@@ -265,8 +280,9 @@ fn entry(message: &[u8]) -> Option<Entry> {
         remote: SocketAddr::new(address(24)?, port(6)?),
     };
     let queue = (number(fixed, 56)?, number(fixed, 60)?);
-    let offered = find(attributes, INET_DIAG_INFO).and_then(offered);
-    Some(Entry { flow, queue, offered, inode: number(fixed, 68)? })
+    let info = find(attributes, INET_DIAG_INFO);
+    let (offered, exchange) = (info.and_then(offered), info.and_then(exchange));
+    Some(Entry { flow, queue, offered, exchange, inode: number(fixed, 68)? })
 }
 
 /// An address in the form in which its packets carry it.
@@ -292,6 +308,13 @@ fn offered(info: &[u8]) -> Option<Offered> {
         sack: options & OPTION_SACK != 0,
         wscale: (options & OPTION_WSCALE != 0).then_some(ours),
     })
+}
+
+/// From `struct tcp_info`: the times of the last data, and the numbers of segments with data.
+fn exchange(info: &[u8]) -> Option<Exchange> {
+    let ago =
+        |time: usize, segments: usize| Some((number(info, segments)? > 0).then_some(number(info, time)?));
+    Some(Exchange { received_ms_ago: ago(52, 152)?, sent_ms_ago: ago(44, 156)? })
 }
 
 /// The value of the first attribute of a kind.

@@ -24,12 +24,13 @@ mod runner;
 pub(crate) mod start_failure;
 mod systemd;
 pub(crate) mod tls;
+mod visitors;
 
 pub use dry_run::try_checks;
 pub use find_listener::EndpointPorts;
 
 use runner::{Control, Runner};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stead_proto::health::{Probed, Verdict};
 use stead_proto::id::Name;
@@ -92,6 +93,7 @@ pub enum ServiceError {
 pub struct Services {
     running: BTreeMap<Name, Running>,
     fronts: watch::Sender<EndpointPorts>,
+    cheap_to_move: watch::Sender<BTreeSet<Name>>,
     events: mpsc::Sender<ServiceEvent>,
 }
 
@@ -109,12 +111,17 @@ impl Services {
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let fronts = watch::Sender::new(EndpointPorts::default());
-        (Self { running: BTreeMap::new(), fronts, events }, receiver)
+        (Self { running: BTreeMap::new(), fronts, cheap_to_move: watch::Sender::default(), events }, receiver)
     }
 
     /// Sets the public ports, which determine where an application may listen.
     pub fn set_endpoint_ports(&self, fronts: EndpointPorts) {
         self.fronts.send_replace(fronts);
+    }
+
+    /// Names the services that count as down as soon as they seem to hang. See [`stead_proto::site::hang`].
+    pub fn set_cheap_to_move(&self, names: BTreeSet<Name>) {
+        self.cheap_to_move.send_replace(names);
     }
 
     /// Replaces the set of services. Unchanged ones keep their state. Changed ones become unknown, and their
@@ -166,7 +173,13 @@ impl Services {
     fn start(&self, service: Service) -> Running {
         let (controls, receiver) = mpsc::channel(CONTROLS_MAX);
         let (sender, latest) = watch::channel(ServiceEvent::unknown(service.name.clone()));
-        let runner = Runner::new(service.clone(), self.fronts.subscribe(), sender, self.events.clone());
+        let runner = Runner::new(
+            service.clone(),
+            self.fronts.subscribe(),
+            self.cheap_to_move.subscribe(),
+            sender,
+            self.events.clone(),
+        );
         Running { service, controls, latest, task: tokio::spawn(runner.run(receiver)) }
     }
 }

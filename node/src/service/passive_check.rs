@@ -22,7 +22,7 @@ pub(super) enum Location {
 #[derive(Debug)]
 pub(super) struct PassiveCheck {
     location: Location,
-    until: Instant,
+    pub(super) until: Instant,
     /// `None` if the listener is not visible: it is in a container, behind a forwarded port.
     kernel: Option<Diag>,
     /// Whether the accept queue had connections at the last check.

@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
 
 /// A timer later than this means that the node stalled, not the application.
-const TIMER_LATE_MAX: Duration = Duration::from_millis(50);
+pub(super) const TIMER_LATE_MAX: Duration = Duration::from_millis(50);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {

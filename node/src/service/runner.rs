@@ -2,16 +2,20 @@
 
 use super::find_listener::EndpointPorts;
 use super::passive_check::{Location, PassiveCheck};
-use super::probe::{Outcome, asked, probe};
+use super::probe::{Outcome, TIMER_LATE_MAX, asked, probe};
 use super::restart::{RestartRequest, Restarter};
+use super::visitors::Visitors;
 use super::{Children, ServiceEvent, now};
 use crate::log_events;
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::health::{Advice, Health, Probed, Reason, Verdict};
+use stead_proto::id::Name;
 use stead_proto::limits::CHECK_EVERY_MS_MIN;
 use stead_proto::service::{self, Service};
+use stead_proto::site::hang::AnswerTimes;
 use stead_proto::time::Span;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
@@ -38,6 +42,7 @@ pub(super) enum Control {
 pub(super) struct Runner {
     service: Arc<Service>,
     fronts: watch::Receiver<EndpointPorts>,
+    cheap_to_move: watch::Receiver<BTreeSet<Name>>,
     health: Health,
     restarter: Option<Restarter>,
     latest: watch::Sender<ServiceEvent>,
@@ -51,12 +56,17 @@ pub(super) struct Runner {
     /// Replaces probes for a while if the service is healthy.
     passive: Option<PassiveCheck>,
     inconclusive: u8,
+    visitors: Visitors,
+    answer_times: AnswerTimes,
+    /// When the probe began during which it was found to hang.
+    hangs_since: Option<stead_proto::time::Instant>,
 }
 
 impl Runner {
     pub(super) fn new(
         service: Service,
         fronts: watch::Receiver<EndpointPorts>,
+        cheap_to_move: watch::Receiver<BTreeSet<Name>>,
         latest: watch::Sender<ServiceEvent>,
         events: mpsc::Sender<ServiceEvent>,
     ) -> Self {
@@ -64,6 +74,7 @@ impl Runner {
         Self {
             service: Arc::new(service),
             fronts,
+            cheap_to_move,
             health,
             restarter: None,
             latest,
@@ -74,6 +85,9 @@ impl Runner {
             location: None,
             passive: None,
             inconclusive: 0,
+            visitors: Visitors::default(),
+            answer_times: AnswerTimes::default(),
+            hangs_since: None,
         }
     }
 
@@ -87,6 +101,9 @@ impl Runner {
                     continue;
                 }
                 Step::PassedPassively { started, passive } => {
+                    if self.has_waiting_visitor(&passive) {
+                        continue;
+                    }
                     (self.passive, self.healthy_at) = (Some(passive), Some(started));
                     self.publish();
                     next = Instant::now().max(started + self.interval());
@@ -98,7 +115,7 @@ impl Runner {
                 Some(Control::Replace(service)) => {
                     self.health = Health::new(&service);
                     (self.service, self.inconclusive, next) = (service.into(), 0, Instant::now());
-                    (self.location, self.healthy_at) = (None, None);
+                    (self.location, self.healthy_at, self.hangs_since) = (None, None, None);
                     self.publish();
                 }
                 Some(Control::Finish(children)) => return self.finish(children).await,
@@ -108,7 +125,7 @@ impl Runner {
     }
 
     /// Runs one probe at `next`, unless a request arrives first. Meanwhile publishes the verdict if the
-    /// restart deadline passes.
+    /// restart deadline passes, or the application hangs.
     async fn step(&mut self, next: Instant, controls: &mut mpsc::Receiver<Control>) -> Step {
         let (service, fronts, passive) = (self.service.clone(), self.fronts.clone(), self.passive.take());
         let mut probing = pin!(async {
@@ -122,7 +139,11 @@ impl Runner {
             let fronts = fronts.borrow().clone();
             Step::Probed { started, outcome: probe(&service, &fronts).await }
         });
+        let from = next.max(Instant::now());
+        let mut suspicion =
+            self.suspicion().filter(|_| self.cheap_to_move.borrow().contains(&self.service.name));
         loop {
+            let hangs_at = suspicion.map_or(from, |(_, silence)| from + silence);
             let at = now();
             let patience = self.health.deadline(at).map(|deadline| deadline.since(at).as_ns());
             tokio::select! {
@@ -130,8 +151,29 @@ impl Runner {
                 control = controls.recv() => return Step::Control(control),
                 step = &mut probing => return step,
                 () = sleep_for(patience) => self.publish(),
+                () = sleep_until(hangs_at), if suspicion.is_some() => {
+                    let hangs = |(port, silence): &(u16, Duration)| {
+                        hangs_at.elapsed() <= TIMER_LATE_MAX && self.visitors.all_wait(*port, *silence)
+                    };
+                    if suspicion.take().filter(hangs).is_some() {
+                        self.hangs_since.get_or_insert(now().before(span_since(from)));
+                        self.publish();
+                    }
+                }
             }
         }
+    }
+
+    /// For a healthy application that usually answers at once: its port, and the silence after which it hangs.
+    fn suspicion(&self) -> Option<(u16, Duration)> {
+        let Some(Location::Port(at)) = &self.location else { return None };
+        let silence = self.answer_times.hangs_after(&self.service, now())?;
+        self.health.verdict(now()).is_healthy().then(|| (at.port(), Duration::from_nanos(silence.as_ns())))
+    }
+
+    fn has_waiting_visitor(&mut self, passive: &PassiveCheck) -> bool {
+        let checked = passive.until - ASK_EVERY;
+        self.suspicion().is_some_and(|(port, _)| self.visitors.one_waits(port, checked))
     }
 
     fn take(&mut self, outcome: Outcome, started: Instant) {
@@ -151,6 +193,13 @@ impl Runner {
         };
         self.inconclusive = 0;
         let is_ok = probed == Probed::Ok;
+        if is_ok {
+            // A pause that has ended by itself counts in full, so that the next one moves nothing.
+            let took = self.hangs_since.take().map_or(span_since(started), |since| now().since(since));
+            if self.health.verdict(now()).is_healthy() {
+                self.answer_times.record(now(), took);
+            }
+        }
         let advice = self.health.observe(probed, now());
         self.publish();
         if let (Advice::Restart { attempt }, Some(restart)) = (advice, &self.service.restart) {
@@ -172,7 +221,12 @@ impl Runner {
     /// Publishes a changed verdict, and one that a slow receiver still has to get.
     fn publish(&mut self) {
         let at = now();
-        let verdict = self.health.verdict(at);
+        let verdict = match (self.health.verdict(at), self.hangs_since) {
+            (Verdict::Healthy | Verdict::Ailing { .. }, Some(since)) => {
+                Verdict::Down { since, reason: Reason::Timeout }
+            }
+            (verdict, _) => verdict,
+        };
         let asked = if verdict.is_healthy() {
             String::new()
         } else {
@@ -251,6 +305,10 @@ enum Step {
     Control(Option<Control>),
 }
 
+fn span_since(start: Instant) -> Span {
+    Span::from_ns(start.elapsed().as_nanos().try_into().unwrap_or(u64::MAX))
+}
+
 async fn sleep_for(ns: Option<u64>) {
     match ns {
         Some(ns) => sleep(Duration::from_nanos(ns)).await,
@@ -269,7 +327,10 @@ mod tests {
         let (events, receiver) = mpsc::channel(events_max);
         let first = ServiceEvent::unknown(service.name.clone());
         let fronts = watch::channel(EndpointPorts::default()).1;
-        (Runner::new(service, fronts, watch::channel(first).0, events), receiver)
+        (
+            Runner::new(service, fronts, watch::channel(BTreeSet::new()).1, watch::channel(first).0, events),
+            receiver,
+        )
     }
 
     fn found(runner: &mut Runner, probed: Probed) {

@@ -5,6 +5,7 @@
 //! (measured: 2 s instead of 0.2 s).
 
 use super::addresses::canonical;
+use super::batching::BatchingSocket;
 use super::core::Core;
 use super::counters::Refusal;
 use super::directory::{Directory, Standing, Who};
@@ -16,7 +17,7 @@ use super::profile::Profile;
 use super::serve::serve;
 use super::{TransportError, tls, wire};
 use crate::base::identity::Identity;
-use quinn::{Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, Side, TokioRuntime};
+use quinn::{Connection, Endpoint, EndpointConfig, Incoming, Runtime as _, ServerConfig, Side, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -34,6 +35,9 @@ const HANDSHAKES_UNKNOWN_HOSTS_MAX: usize = 64;
 const HANDSHAKES_MAX: usize = 128;
 /// Prioritises mesh packets in this host's queues (`TC_PRIO_INTERACTIVE`).
 const SOCKET_PRIORITY: u32 = 6;
+/// Holds the bursts of all peers while the thread is busy.
+#[cfg(target_os = "linux")]
+pub(super) const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
 /// Opens the endpoint on the runtime of the caller.
 pub(super) fn open(
@@ -47,11 +51,27 @@ pub(super) fn open(
     let crypto = tls::server_config(identity, mesh_name.to_owned(), directory.clone(), Plane::all_alpn())?;
     let mut server = ServerConfig::with_crypto(Arc::new(crypto));
     server.transport_config(profile.quinn(Side::Server)?).max_incoming(HANDSHAKES_MAX);
-    Endpoint::new(endpoint_config(identity), Some(server), socket, Arc::new(TokioRuntime))
-        .map_err(|source| TransportError::Bind { address: bind, source })
+    on_socket(identity, server, socket).map_err(|source| TransportError::Bind { address: bind, source })
 }
 
-pub(super) fn endpoint_config(identity: &Identity) -> EndpointConfig {
+pub(super) fn on_socket(
+    identity: &Identity,
+    server: ServerConfig,
+    socket: UdpSocket,
+) -> io::Result<Endpoint> {
+    // A small buffer only costs throughput.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
+    let socket = Arc::new(BatchingSocket::new(TokioRuntime.wrap_udp_socket(socket)?));
+    Endpoint::new_with_abstract_socket(
+        endpoint_config(identity),
+        Some(server),
+        socket,
+        Arc::new(TokioRuntime),
+    )
+}
+
+fn endpoint_config(identity: &Identity) -> EndpointConfig {
     let reset_key = hmac::Key::new(hmac::HMAC_SHA256, identity.derive("quic reset").as_slice());
     let mut config = EndpointConfig::new(Arc::new(reset_key));
     let id_key = identity.derive("quic connection id");

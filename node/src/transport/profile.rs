@@ -23,9 +23,11 @@ pub(super) const INBOX_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long the agent may take to answer.
 pub(super) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 
-const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
-const SEND_WINDOW_BYTES: u64 = 1024 * 1024;
+/// A whole frame of bulk data. With less, its last bytes would wait for another round trip.
+const STREAM_WINDOW_BYTES: u32 = 640 * 1024;
+/// The chunks that may be under way at once, and room for Raft beside them.
+const CONNECTION_WINDOW_BYTES: u32 = 5 << 20;
+const SEND_WINDOW_BYTES: u64 = 5 << 20;
 /// A few lease messages. When more wait than this, the oldest are stale.
 const DATAGRAM_BUFFER_BYTES: usize = 16 * 1024;
 /// The initial RTT estimate. With the 333 ms of RFC 9002, a lost first packet would cost a second.
@@ -107,8 +109,6 @@ impl Profile {
             .send_window(SEND_WINDOW_BYTES)
             .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
             .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES)
-            // There is no bulk traffic, and drivers with broken segmentation offload lose the first packets.
-            .enable_segmentation_offload(false)
             .allow_spin(false);
         Ok(Arc::new(config))
     }

@@ -1,24 +1,20 @@
 //! The QUIC endpoint of a forwarder or relay: the mesh's handshake, with settings for many streams and much data.
 //!
-//! **Invariant.** Only streams have a receive window, not the connection, so a slow visitor delays no other.
+//! **Invariant.** The window of a connection is many times that of a stream, so a slow visitor delays no other.
 
-use super::batching::BatchingSocket;
 use super::directory::Directory;
-use super::endpoint::{endpoint_config, udp_socket};
+use super::endpoint::{SOCKET_BUFFER_BYTES, on_socket, udp_socket};
 use super::tls::{self, Accept, LocalKey};
 use crate::base::identity::Identity;
 use quinn::congestion::CubicConfig;
-use quinn::{
-    AckFrequencyConfig, ClientConfig, Connection, Endpoint, Runtime as _, ServerConfig, TokioRuntime,
-    TransportConfig, VarInt,
-};
-use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
+use quinn::{AckFrequencyConfig, ClientConfig, Connection, Endpoint, ServerConfig, TransportConfig, VarInt};
+use rustix::net::sockopt::set_socket_send_buffer_size_force;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_proto::features::forwarding::limits::{WINDOW_BYTES, streams_max};
+use stead_proto::features::forwarding::limits::streams_max;
 use stead_proto::id::PublicKey;
 use stead_proto::roster::Contact;
 
@@ -27,8 +23,8 @@ const SERVER_NAME: &str = "forward.stead";
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// After this silence, all connections through a peer are reset.
 const IDLE_MS_MAX: u32 = 8_000;
-/// Holds the bursts of all peers while the thread is busy.
-const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+/// Unread bytes of all streams from one peer. A forwarder ends stalled connections long before that.
+const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 /// One connection stands for many, so it starts with the window of ten TCP connections.
 const FIRST_WINDOW_BYTES: u64 = 140_000;
 /// Packets that may wait for an acknowledgement. Most acknowledgements then travel with a response.
@@ -41,28 +37,28 @@ const HANDSHAKES_WAITING_MAX: usize = 128;
 pub(crate) struct Tunnel {
     pub(crate) endpoint: Endpoint,
     key: LocalKey,
+    /// Unread bytes of one stream.
+    window_bytes: u32,
 }
 
 impl Tunnel {
     /// Accepts the keys in `directory`. Needs a runtime.
-    pub(crate) fn open(identity: &Identity, bind: SocketAddr, directory: Directory) -> io::Result<Self> {
+    pub(crate) fn open(
+        identity: &Identity,
+        bind: SocketAddr,
+        directory: Directory,
+        window_bytes: u32,
+    ) -> io::Result<Self> {
         let socket = udp_socket(bind)?;
         // Visitors' data must not compete with leases in this host's queues.
         SockRef::from(&socket).set_priority(0)?;
-        // Small buffers only cost throughput.
-        let _ = set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
+        // A small buffer only costs throughput.
         let _ = set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
         let crypto = tls::server_config(identity, SERVER_NAME.into(), directory, vec![ALPN.into()]);
         let mut server = ServerConfig::with_crypto(Arc::new(crypto.map_err(io::Error::other)?));
-        server.transport_config(settings(streams_max(0))).max_incoming(HANDSHAKES_WAITING_MAX);
-        let socket = Arc::new(BatchingSocket::new(TokioRuntime.wrap_udp_socket(socket)?));
-        let endpoint = Endpoint::new_with_abstract_socket(
-            endpoint_config(identity),
-            Some(server),
-            socket,
-            Arc::new(TokioRuntime),
-        )?;
-        Ok(Self { endpoint, key: LocalKey::new(identity).map_err(io::Error::other)? })
+        server.transport_config(settings(streams_max(0), window_bytes)).max_incoming(HANDSHAKES_WAITING_MAX);
+        let endpoint = on_socket(identity, server, socket)?;
+        Ok(Self { endpoint, key: LocalKey::new(identity).map_err(io::Error::other)?, window_bytes })
     }
 
     pub(crate) async fn dial(&self, contact: Contact) -> io::Result<Connection> {
@@ -70,7 +66,7 @@ impl Tunnel {
             tls::client_config(&self.key, Accept::Key(contact.key), ALPN).map_err(io::Error::other)?;
         let mut config = ClientConfig::new(Arc::new(crypto));
         // The side that accepts opens no streams.
-        config.transport_config(settings(0));
+        config.transport_config(settings(0, self.window_bytes));
         Ok(self.endpoint.connect_with(config, contact.at, SERVER_NAME).map_err(io::Error::other)?.await?)
     }
 
@@ -80,7 +76,7 @@ impl Tunnel {
     }
 }
 
-fn settings(streams_max: u32) -> Arc<TransportConfig> {
+fn settings(streams_max: u32, window_bytes: u32) -> Arc<TransportConfig> {
     let (mut settings, mut cubic, mut acks) =
         (TransportConfig::default(), CubicConfig::default(), AckFrequencyConfig::default());
     cubic.initial_window(FIRST_WINDOW_BYTES);
@@ -89,7 +85,8 @@ fn settings(streams_max: u32) -> Arc<TransportConfig> {
         .max_concurrent_bidi_streams(streams_max.into())
         .max_concurrent_uni_streams(0_u8.into())
         .datagram_receive_buffer_size(Some(DATAGRAM_BYTES_MAX))
-        .stream_receive_window(WINDOW_BYTES.into())
+        .stream_receive_window(window_bytes.into())
+        .receive_window(CONNECTION_WINDOW_BYTES.into())
         .initial_rtt(Duration::from_millis(50))
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_idle_timeout(Some(VarInt::from_u32(IDLE_MS_MAX).into()))

@@ -203,13 +203,15 @@ pub const CLOCK_DRIFT_PPM: u64 = 10_000;
 pub const LEASE_MAX: Span = Span::from_ms(3_000);
 /// How much longer than usual a lease lasts while its holder's agent restarts, within [`LEASE_MAX`] (rule P15).
 pub const LEASE_PROLONGED_BY: Span = Span::from_ms(2_500);
-/// The shortest lease of any site.
+/// The shortest lease of a fixed length.
 pub const LEASE_MIN: Span = Span::from_ms(60);
 /// The longest time that a gate may need to close after the lease expired (address lifetimes count in
 /// seconds).
 pub const GATE_SLACK_MAX: Span = Span::from_ms(2_500);
 /// The gap between the end of a lease and the new holder's first announcement, for frames in flight.
 pub const HANDOVER_GUARD: Span = Span::from_ms(20);
+/// That gap after the shortest leases, which only a network with little delay gets.
+pub const HANDOVER_GUARD_MIN: Span = Span::from_ms(5);
 /// How far a term may jump without an election certificate.
 pub const TERM_JUMP_MAX: u64 = 64;
 /// How long a leader may take to commit required entries before a node rejects it.

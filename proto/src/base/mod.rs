@@ -7,6 +7,7 @@ pub mod limits;
 pub(crate) mod marks;
 #[cfg(feature = "weaken")]
 pub mod marks;
+pub(crate) mod peak;
 pub mod rules;
 pub mod sentences;
 pub mod sign;

@@ -15,6 +15,8 @@ pub enum Rule {
     P2,
     /// A voter that lost its record stays silent, and never reuses an epoch that it may have promised.
     P7,
+    /// That silence counts from the boot only if no agent has run since.
+    P7Boot,
     /// A released or expired epoch is never requested again.
     P8,
     /// A promise is recorded before it is sent.
@@ -29,6 +31,10 @@ pub enum Rule {
     P14Release,
     /// A promise for a prolonged lease is prolonged too.
     P15,
+    /// An agreement counts for the length that was asked for then, not for the length that is wanted now.
+    P18Echo,
+    /// A shorter promise does not shorten a longer one.
+    P18Longest,
 
     // Isolation.
     /// A certificate needs more than half of the electorate.

@@ -95,7 +95,8 @@ impl Candidacy {
     pub(crate) fn hold_back(&mut self, view: &View<'_>, now: Instant) {
         let Some(plan) = view.plan else { return };
         let begun = self.others_turn.filter(|&(_, until)| now <= until).map_or(now, |(begun, _)| begun);
-        let until = now.after(plan.lease().part(2)).min(begun.after(plan.lease().times(2)));
+        let lease = view.lease(plan.lease());
+        let until = now.after(lease.part(2)).min(begun.after(lease.times(2)));
         self.others_turn = Some((begun, until));
     }
 
@@ -149,7 +150,7 @@ impl Candidacy {
     pub(crate) fn failed(&mut self, view: &View<'_>, at: Instant) {
         self.attempts = self.attempts.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
         self.plan_attempts = self.plan_attempts.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
-        let lease = view.plan.map_or(Span::ZERO, |plan| plan.lease());
+        let lease = view.plan.map_or(Span::ZERO, |plan| view.lease(plan.lease()));
         self.retry_at = at.after(lease.part(8).times(self.attempts.saturating_sub(1)));
         self.named = None;
     }
@@ -187,8 +188,8 @@ impl Candidacy {
     pub(crate) fn claim(&self, rules: Rules, view: &View<'_>, voter: &Voter, now: Instant) -> Option<Claim> {
         let first = self.first_rank(rules, view, voter).filter(|_| !self.awaits_contact())?;
         let plan = view.plan?;
-        let patience =
-            if view.readiness == Readiness::Reluctant { plan.lease().times(2) } else { Span::ZERO };
+        let lease = view.lease(plan.lease());
+        let patience = if view.readiness == Readiness::Reluctant { lease.times(2) } else { Span::ZERO };
         let rank = plan.rank_from(view.me, first)?;
         let epoch = plan.epoch(rank);
         if self.step_down_target(view, voter, epoch, now).is_some() {
@@ -201,10 +202,8 @@ impl Candidacy {
         let from = self.since.max(free).max(silence).max(turn);
         let at = match self.named {
             Some(next) if next == view.me => from,
-            Some(_) => {
-                from.after(self.stagger(plan.lease(), rank - first)).after(patience).after(plan.lease())
-            }
-            None => from.after(self.stagger(plan.lease(), rank - first)).after(patience),
+            Some(_) => from.after(self.stagger(lease, rank - first)).after(patience).after(lease),
+            None => from.after(self.stagger(lease, rank - first)).after(patience),
         };
         Some(Claim { epoch, at: at.max(self.retry_at), step_down: false })
     }

@@ -9,6 +9,7 @@ use super::{Lease, Message, Output, Refused, RequestId, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
 use crate::plan::Epoch;
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 use alloc::vec::Vec;
 
@@ -40,8 +41,8 @@ impl Lease {
             self.remember(out);
         }
         if view.votes() {
-            let RequestId { epoch, seq, .. } = ask;
-            let message = Message::Answer { epoch, config_index: view.config.index, seq, verdict };
+            let RequestId { epoch, seq, length, .. } = ask;
+            let message = Message::Answer { epoch, config_index: view.config.index, seq, verdict, length };
             out.push(Output::Send { to: from, message });
         }
     }
@@ -55,7 +56,7 @@ impl Lease {
         ask: RequestId,
         out: &mut Vec<Output>,
     ) -> Verdict {
-        let RequestId { epoch, config_index, .. } = ask;
+        let RequestId { epoch, config_index, length, .. } = ask;
         let competing =
             self.request.as_ref().filter(|request| self.held_lease.is_none() && !request.step_down);
         if let Some(request) = competing {
@@ -66,13 +67,13 @@ impl Lease {
                 epoch > request.epoch
             };
             if !yields {
-                return refuse_above(self.voter.refusal(now, request.period()), request.epoch);
+                return refuse_above(self.voter.refusal(now, request.period(view)), request.epoch);
             }
             if self.voter.would_agree(now, view, from, epoch) {
                 self.withdraw(view, out);
             }
         }
-        self.voter.judge(now, view, from, epoch, config_index)
+        self.voter.judge(now, view, from, epoch, config_index, length)
     }
 
     pub(super) fn on_agreed(
@@ -83,7 +84,8 @@ impl Lease {
         answer: RequestId,
         out: &mut Vec<Output>,
     ) {
-        let RequestId { epoch, config_index, seq } = answer;
+        let RequestId { epoch, config_index, seq, length } = answer;
+        let length = if self.rules.has(Rule::P18Echo) { length } else { view.length };
         let sent = Instant::from_ns(seq);
         let asked = |request: &&mut LeaseRequest| {
             request.epoch == epoch && request.asked_at.is_some_and(|asked| sent <= asked)
@@ -91,10 +93,10 @@ impl Lease {
         if let Some(request) =
             self.held_lease.as_mut().map(|held_lease| &mut held_lease.request).filter(asked)
         {
-            request.agreed(view.config, from, config_index, sent);
-            self.extend(view, out);
+            request.agreed(view.config, from, config_index, sent, length);
+            self.extend(now, view, out);
         } else if let Some(request) = self.request.as_mut().filter(asked) {
-            request.agreed(view.config, from, config_index, sent);
+            request.agreed(view.config, from, config_index, sent, length);
             if request.step_down {
                 // The supposed holder agreed, so it does not hold the lease.
                 request.retry_now(now);
@@ -133,7 +135,7 @@ impl Lease {
         if request.step_down {
             return;
         }
-        match request.prospect(view, own_ready_at, now, now.after(request.lease.part(2))) {
+        match request.prospect(view, own_ready_at, now, now.after(request.lease(view).part(2))) {
             Prospect::Open => {
                 let soonest = request.asked_at.map_or(now, |asked| asked.after(ASK_AGAIN_MIN));
                 request.ask_at = request.ask_at.min(ready_at.max(soonest));
@@ -194,21 +196,23 @@ impl Lease {
         if request.step_down && step_down_target.is_none() {
             request.retry_now(now);
         }
-        if self.held_lease.is_none() && !request.step_down && now >= request.begun.after(request.lease) {
-            let later = now.after(request.period());
+        if self.held_lease.is_none() && !request.step_down && now >= request.begun.after(request.lease(view))
+        {
+            let later = now.after(request.period(view));
             return self.give_up(view, later, out);
         }
         if self.held_lease.is_none()
-            && now >= request.begun.after(request.period())
+            && now >= request.begun.after(request.period(view))
             && request.is_superseded(view.me)
         {
             return self.give_up(view, now, out);
         }
         request.asked_at = Some(now);
-        request.ask_at = now.after(request.period());
+        request.ask_at = now.after(request.period(view));
         let epoch = request.epoch;
         self.asked = self.asked.max(epoch);
-        let message = Message::Ask { epoch, config_index: view.config.index, seq: now.as_ns() };
+        let message =
+            Message::Ask { epoch, config_index: view.config.index, seq: now.as_ns(), length: view.length };
         match step_down_target {
             Some(to) => out.push(Output::Send { to, message }),
             None => send_all(&recipients(view, None), message, out),
@@ -227,8 +231,8 @@ impl Lease {
         };
         let Some(mut request) = self.request.take() else { return };
         if own.is_some() {
-            self.voter.judge(now, view, view.me, epoch, view.config.index);
-            request.agreed(view.config, view.me, view.config.index, now);
+            self.voter.judge(now, view, view.me, epoch, view.config.index, view.length);
+            request.agreed(view.config, view.me, view.config.index, now, view.length);
         }
         self.voter.use_up(epoch);
         self.candidacy.settle();
@@ -239,8 +243,15 @@ impl Lease {
             None => (Output::Open { epoch, until }, Prolongation::Unwanted),
         };
         let (majority_until, address) = (request.majority_until(self.rules, view), view.address);
-        self.held_lease =
-            Some(HeldLease { request, until, majority_until, asked: epoch, address, prolongation });
+        self.held_lease = Some(HeldLease {
+            request,
+            until,
+            majority_until,
+            asked: epoch,
+            address,
+            prolongation,
+            unanswered: None,
+        });
         self.release_retry = None;
         self.remember(out);
         out.push(output);

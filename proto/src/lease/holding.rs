@@ -26,6 +26,8 @@ pub(super) struct HeldLease {
     pub(super) asked: Epoch,
     pub(super) address: IpAddr,
     pub(super) prolongation: Prolongation,
+    /// Of the first renewal that no majority has answered: when it was due, and the end that it has asked for.
+    pub(super) unanswered: Option<(Instant, Instant)>,
 }
 
 impl HeldLease {
@@ -34,7 +36,8 @@ impl HeldLease {
         let request = LeaseRequest::new(held.epoch, held.lease, now, false);
         let until = Instant::from_ns(held.until_ns);
         let Held { asked, address, .. } = *held;
-        Self { request, until, majority_until: until, asked, address, prolongation: Prolongation::Unwanted }
+        let (prolongation, unanswered) = (Prolongation::Unwanted, None);
+        Self { request, until, majority_until: until, asked, address, prolongation, unanswered }
     }
 
     pub(super) fn to_held(&self) -> Held {
@@ -43,7 +46,7 @@ impl HeldLease {
             epoch: request.epoch,
             asked: *asked,
             address: *address,
-            lease: request.lease,
+            lease: request.planned,
             until_ns: until.as_ns(),
         }
     }
@@ -63,7 +66,9 @@ impl Lease {
     /// Ends an expired lease; its epoch never opens again. Voters whose answers were lost may still be bound
     /// by this node's renewals, so it sends a release.
     pub(super) fn lapse(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
-        if self.held_lease.as_ref().is_some_and(|held_lease| held_lease.until <= now) {
+        if let Some(held_lease) = self.held_lease.as_ref().filter(|held_lease| held_lease.until <= now) {
+            let due = held_lease.unanswered.map_or(held_lease.request.ask_at, |(due, _)| due);
+            self.delay = self.delay.max(now.since(due));
             self.close_and_release(now, view, None, out);
             self.candidacy.lapsed(now);
         }
@@ -76,17 +81,24 @@ impl Lease {
         else {
             return;
         };
-        let epoch = held_lease.request.epoch;
+        let (epoch, lease, length) = (held_lease.request.epoch, held_lease.request.lease(view), view.length);
+        held_lease.unanswered.get_or_insert((held_lease.request.ask_at, now.after(lease)));
         held_lease.request.asked_at = Some(now);
         // Retry early if no voter answers: a lost message must not cost a third of the lease.
-        held_lease.request.ask_at = now.after(held_lease.request.lease.part(8));
+        held_lease.request.ask_at = now.after(lease.part(8));
         let config_index = view.config.index;
-        if view.votes() && self.voter.judge(now, view, view.me, epoch, config_index) == Verdict::Agreed {
-            held_lease.request.agreed(view.config, view.me, config_index, now);
+        if view.votes()
+            && self.voter.judge(now, view, view.me, epoch, config_index, length) == Verdict::Agreed
+        {
+            held_lease.request.agreed(view.config, view.me, config_index, now, length);
         }
         self.remember(out);
-        self.extend(view, out);
-        send_all(&recipients(view, None), Message::Ask { epoch, config_index, seq: now.as_ns() }, out);
+        self.extend(now, view, out);
+        send_all(
+            &recipients(view, None),
+            Message::Ask { epoch, config_index, seq: now.as_ns(), length },
+            out,
+        );
     }
 
     /// If a newer plan names the same holder, or has missed its takeover, requests an epoch of that plan in addition to the
@@ -116,19 +128,20 @@ impl Lease {
     }
 
     /// Extends the lease as far as the agreements allow.
-    pub(super) fn extend(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
+    pub(super) fn extend(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(held_lease) = &mut self.held_lease else { return };
         held_lease.majority_until =
             held_lease.majority_until.max(held_lease.request.majority_until(self.rules, view));
-        let Some(until) =
-            held_lease.request.backed_until(self.rules, view).filter(|&until| until > held_lease.until)
-        else {
+        let Some(until) = held_lease.request.backed_until(self.rules, view) else { return };
+        if let Some((due, _)) = held_lease.unanswered.take_if(|(_, asked)| *asked <= until) {
+            self.delay = self.delay.max(now.since(due));
+        }
+        if until <= held_lease.until {
             return;
-        };
+        }
         held_lease.until = until;
-        let answered = until.before(held_lease.request.lease);
-        held_lease.request.ask_at =
-            held_lease.request.ask_at.max(answered.after(held_lease.request.lease.part(3)));
+        let lease = held_lease.request.lease(view);
+        held_lease.request.ask_at = held_lease.request.ask_at.max(until.before(lease).after(lease.part(3)));
         out.push(Output::Extend { epoch: held_lease.request.epoch, until });
     }
 
@@ -157,7 +170,7 @@ impl Lease {
         let message = Message::Release { epoch: held_lease.asked, next };
         let recipients = recipients(view, next);
         send_all(&recipients, message, out);
-        let every = held_lease.request.lease.part(8);
+        let every = held_lease.request.lease(view).part(8);
         self.release_retry =
             Some(ReleaseRetry { at: now.after(every), every, left: RELEASE_REPEATS, recipients, message });
     }

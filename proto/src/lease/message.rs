@@ -3,6 +3,8 @@
 //! **Invariant.** No node interprets another node's clock: `seq` is opaque to the voter, which only echoes
 //! it. TLS authenticates the sender, so messages do not name it.
 
+use super::span::Length;
+use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use crate::plan::Epoch;
 use serde::{Deserialize, Serialize};
@@ -18,6 +20,9 @@ pub enum Message {
         config_index: u64,
         /// Echoed in the answer.
         seq: u64,
+        /// `None` for the length in the plan.
+        #[serde(default, skip_serializing_if = "is_default")]
+        length: Option<Length>,
     },
     /// A voter's answer to a [`Message::Ask`].
     Answer {
@@ -28,6 +33,9 @@ pub enum Message {
         /// Copied from the request.
         seq: u64,
         verdict: Verdict,
+        /// Copied from the request.
+        #[serde(default, skip_serializing_if = "is_default")]
+        length: Option<Length>,
     },
     /// The sender's gate is closed, and it will never use this or an earlier epoch again.
     Release {

@@ -44,6 +44,9 @@
 //!    ([`tiebreaker`]), and the voters change only after both have left this mode (P14).
 //! 8. **Prolonged leases.** A lease lasts longer only if a majority has lengthened its promises by as much, so 1
 //!    still holds. It never exceeds the longest lease of any site, for which 2 and 4 already allow (P15).
+//! 9. **Changing lengths.** A request may name its own `L+s`, within the same bound. The voter promises for that length,
+//!    never shortens a promise, and repeats the length in its answer. Each agreement counts for the length in it, so 1
+//!    holds for every request by itself (P18).
 //!
 //! Epochs also rise from one holder to the next. In the same or in adjacent configurations, the shared voter
 //! agreed to e before e', and it agrees only to rising epochs. Across more changes e may be unknown, but
@@ -75,13 +78,13 @@ mod voter;
 
 pub use crate::rules::{Rule, Rules};
 pub use message::{Message, Verdict};
-pub use record::{BootId, Held, Promise, Record};
-pub use span::OUTLIVED;
+pub use record::{Boot, BootId, Held, Promise, Record};
+pub use span::{Length, OUTLIVED};
 
 use crate::config::{Config, Confirmation};
 use crate::id::NodeId;
 use crate::plan::{Epoch, Plan};
-use crate::time::Instant;
+use crate::time::{Instant, Span};
 use alloc::vec::Vec;
 use candidacy::Candidacy;
 use core::net::IpAddr;
@@ -120,6 +123,8 @@ pub struct View<'a> {
     pub address: IpAddr,
     /// Until when this node's promises allow that address to be served as another endpoint.
     pub free_at: Instant,
+    /// The length that this node asks for, in place of the plan's. Any value is safe, if it has the gate's slack.
+    pub length: Option<Length>,
 }
 
 /// An action for the caller. Each must be complete before the next begins.
@@ -163,6 +168,8 @@ pub struct Lease {
     release_retry: Option<ReleaseRetry>,
     /// The highest epoch that this node asked for since its start.
     asked: Epoch,
+    /// See [`Lease::take_delay`].
+    delay: Span,
     wake: Instant,
 }
 
@@ -195,6 +202,7 @@ impl Lease {
             held_lease,
             request: None,
             release_retry: None,
+            delay: Span::ZERO,
             wake: now,
         }
     }
@@ -217,11 +225,11 @@ impl Lease {
         self.begin(now, view, out);
         if from != view.me {
             match message {
-                Message::Ask { epoch, config_index, seq } => {
-                    self.on_ask(now, view, from, RequestId { epoch, config_index, seq }, out);
+                Message::Ask { epoch, config_index, seq, length } => {
+                    self.on_ask(now, view, from, RequestId { epoch, config_index, seq, length }, out);
                 }
-                Message::Answer { epoch, config_index, seq, verdict: Verdict::Agreed } => {
-                    self.on_agreed(now, view, from, RequestId { epoch, config_index, seq }, out);
+                Message::Answer { epoch, config_index, seq, verdict: Verdict::Agreed, length } => {
+                    self.on_agreed(now, view, from, RequestId { epoch, config_index, seq, length }, out);
                 }
                 Message::Answer {
                     epoch,
@@ -234,10 +242,16 @@ impl Lease {
                 }
                 Message::Release { epoch, next } => self.on_release(now, view, from, epoch, next, out),
                 Message::Prolong { epoch, config_index, seq } => {
-                    self.on_prolong(now, view, from, RequestId { epoch, config_index, seq }, out);
+                    self.on_prolong(
+                        now,
+                        view,
+                        from,
+                        RequestId { epoch, config_index, seq, length: None },
+                        out,
+                    );
                 }
                 Message::Prolonged { epoch, config_index, seq } => {
-                    self.on_prolonged(view, from, RequestId { epoch, config_index, seq }, out);
+                    self.on_prolonged(view, from, RequestId { epoch, config_index, seq, length: None }, out);
                 }
             }
         }
@@ -276,9 +290,14 @@ impl Lease {
         match &self.held_lease {
             _ if view.config.tiebreaker.is_none() || !view.votes() => Instant::NEVER,
             // If the DNS service answers within this time, the lease continues without a gap.
-            Some(held_lease) => held_lease.majority_until.before(held_lease.request.lease.part(4)),
+            Some(held_lease) => held_lease.majority_until.before(held_lease.request.lease(view).part(4)),
             None => self.candidacy.needs_third_vote_at(self.rules, view, &self.voter),
         }
+    }
+
+    /// The longest time from when a renewal was due until a majority had agreed or the lease had expired, since the last call.
+    pub fn take_delay(&mut self) -> Span {
+        core::mem::take(&mut self.delay)
     }
 
     /// Whether the last request got no answer. Then [`Lease::tick`] is due as soon as any voter is heard.
@@ -383,6 +402,11 @@ impl<'a> View<'a> {
         self.plan.filter(|plan| plan.check().is_ok())
     }
 
+    /// The length of this node's next request, where the plan has `planned`.
+    fn lease(&self, planned: Span) -> Span {
+        self.length.map_or(planned, Length::lease)
+    }
+
     fn votes(&self) -> bool {
         self.config.voters.contains(&self.me)
     }
@@ -407,6 +431,7 @@ struct RequestId {
     epoch: Epoch,
     config_index: u64,
     seq: u64,
+    length: Option<Length>,
 }
 
 /// The fields of a refusal.

@@ -17,8 +17,8 @@ impl Lease {
     pub fn prolong(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.begin(now, view, out);
         if let Some(held_lease) = &mut self.held_lease {
-            let LeaseRequest { epoch, lease, .. } = held_lease.request;
-            let request = LeaseRequest::new(epoch, prolonged_lease(lease), now, false);
+            let LeaseRequest { epoch, planned, .. } = held_lease.request;
+            let request = LeaseRequest::new(epoch, prolonged_lease(planned), now, false);
             held_lease.prolongation = Prolongation::Requested(request);
         }
         self.advance(now, view, out);
@@ -43,12 +43,13 @@ impl Lease {
         if now < request.ask_at {
             return;
         }
-        (request.asked_at, request.ask_at) = (Some(now), now.after(held_lease.request.lease.part(8)));
+        (request.asked_at, request.ask_at) = (Some(now), now.after(held_lease.request.lease(view).part(8)));
         let (epoch, config_index, seq) = (request.epoch, view.config.index, now.as_ns());
-        if view.votes() && self.voter.judge(now, view, view.me, epoch, config_index) == Verdict::Agreed {
+        if view.votes() && self.voter.judge(now, view, view.me, epoch, config_index, None) == Verdict::Agreed
+        {
             self.voter.prolong(now);
             self.remember(out);
-            self.on_prolonged(view, view.me, RequestId { epoch, config_index, seq }, out);
+            self.on_prolonged(view, view.me, RequestId { epoch, config_index, seq, length: None }, out);
         }
         send_all(&recipients(view, None), Message::Prolong { epoch, config_index, seq }, out);
     }
@@ -90,7 +91,7 @@ impl Lease {
         if request.epoch != answer.epoch || sent < request.begun || request.asked_at < Some(sent) {
             return;
         }
-        request.agreed(view.config, from, answer.config_index, sent);
+        request.agreed(view.config, from, answer.config_index, sent, None);
         let until = request.majority_until(self.rules, view);
         if until == Instant::ZERO {
             return;

@@ -7,6 +7,7 @@
 
 use crate::id::NodeId;
 use crate::plan::Epoch;
+use crate::rules::{Rule, Rules};
 use crate::time::{Instant, Span};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,24 @@ use serde::{Deserialize, Serialize};
 /// The kernel's `/proc/sys/kernel/random/boot_id`: new at every boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(pub [u8; 16]);
+
+/// The present boot of a server.
+#[derive(Clone, Copy, Debug)]
+pub struct Boot {
+    pub id: BootId,
+    /// No process of an earlier boot ran after this time.
+    pub began: Instant,
+}
+
+impl Boot {
+    /// The latest time at which a promise can have been given that no record has. The silence counts from then (P7).
+    /// `previous` is the boot in which the previous agent ran, if that is known and was on this machine.
+    #[must_use]
+    pub fn last_forgotten_promise(self, rules: Rules, previous: Option<BootId>, now: Instant) -> Instant {
+        let is_first_agent = previous.is_some_and(|id| id != self.id || !rules.has(Rule::P7Boot));
+        if is_first_agent { self.began.min(now) } else { now }
+    }
+}
 
 /// The saved state of one endpoint's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

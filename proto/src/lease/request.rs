@@ -1,9 +1,9 @@
 //! This node's lease request for one epoch, and the count of the voters' answers.
 //!
 //! **Invariant.** Only agreements under this node's applied configuration count, each from the time its
-//! request was sent. Bounded by the number of voters.
+//! request was sent, and for the length of that request. Bounded by the number of voters.
 
-use super::{Rules, View};
+use super::{Length, Rules, View};
 use crate::config::Config;
 use crate::id::NodeId;
 use crate::marks::Mark;
@@ -15,7 +15,8 @@ use alloc::{collections::BTreeMap, vec::Vec};
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseRequest {
     pub(crate) epoch: Epoch,
-    pub(crate) lease: Span,
+    /// The length of a request that names none.
+    pub(crate) planned: Span,
     pub(crate) begun: Instant,
     pub(crate) ask_at: Instant,
     pub(crate) asked_at: Option<Instant>,
@@ -30,7 +31,7 @@ pub(crate) struct LeaseRequest {
 #[derive(Clone, Copy, Debug)]
 struct Agreement {
     config_index: u64,
-    sent: Instant,
+    until: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,10 +71,10 @@ impl Prolongation {
 }
 
 impl LeaseRequest {
-    pub(crate) const fn new(epoch: Epoch, lease: Span, now: Instant, step_down: bool) -> Self {
+    pub(crate) const fn new(epoch: Epoch, planned: Span, now: Instant, step_down: bool) -> Self {
         Self {
             epoch,
-            lease,
+            planned,
             begun: now,
             ask_at: now,
             asked_at: None,
@@ -84,9 +85,14 @@ impl LeaseRequest {
         }
     }
 
+    /// The length that it asks for now.
+    pub(crate) fn lease(&self, view: &View<'_>) -> Span {
+        view.lease(self.planned)
+    }
+
     /// The interval between retries.
-    pub(crate) const fn period(&self) -> Span {
-        self.lease.part(4)
+    pub(crate) fn period(&self, view: &View<'_>) -> Span {
+        self.lease(view).part(4)
     }
 
     /// Whether another node has agreed.
@@ -99,16 +105,24 @@ impl LeaseRequest {
         self.has_supporters(me) || self.refused.keys().any(|&voter| voter != me)
     }
 
-    /// Records an agreement to the request sent at `sent`. Agreements of non-voters are dropped.
-    pub(crate) fn agreed(&mut self, config: &Config, voter: NodeId, config_index: u64, sent: Instant) {
+    /// Records an agreement to the request for `length` that was sent at `sent`. Agreements of non-voters are dropped.
+    pub(crate) fn agreed(
+        &mut self,
+        config: &Config,
+        voter: NodeId,
+        config_index: u64,
+        sent: Instant,
+        length: Option<Length>,
+    ) {
         if !config.voters.contains(&voter) {
             return;
         }
         self.refused.remove(&voter);
         self.agreed.retain(|voter, _| config.voters.contains(voter));
-        let known = self.agreed.entry(voter).or_insert(Agreement { config_index, sent });
-        if config_index > known.config_index || (config_index == known.config_index && sent > known.sent) {
-            *known = Agreement { config_index, sent };
+        let until = sent.after(length.map_or(self.planned, Length::lease));
+        let known = self.agreed.entry(voter).or_insert(Agreement { config_index, until });
+        if (config_index, until) > (known.config_index, known.until) {
+            *known = Agreement { config_index, until };
         }
     }
 
@@ -160,21 +174,20 @@ impl LeaseRequest {
     /// [`LeaseRequest::backed_until`] as if this node's own voter agreed at `own`.
     pub(crate) fn backed_with(&self, rules: Rules, view: &View<'_>, own: Option<Instant>) -> Option<Instant> {
         let config = view.config;
-        let mut sent: Vec<Instant> = Vec::new();
-        let mut alone = own.filter(|_| config.voters.contains(&view.me));
-        sent.extend(alone);
+        let mut alone = own.filter(|_| config.voters.contains(&view.me)).map(|at| at.after(self.lease(view)));
+        let mut ends = Vec::from_iter(alone);
         for (&voter, agreement) in &self.agreed {
             let counts = config.voters.contains(&voter)
                 && (!rules.has(Rule::P2) || agreement.config_index == config.index)
                 && !(voter == view.me && own.is_some());
             if counts {
-                sent.push(agreement.sent);
-                alone = if voter == view.me { Some(agreement.sent) } else { alone };
+                ends.push(agreement.until);
+                alone = if voter == view.me { Some(agreement.until) } else { alone };
             }
         }
-        sent.sort_unstable_by(|a, b| b.cmp(a));
-        let majority = sent.get(config.majority().saturating_sub(1)).map(|sent| sent.after(self.lease));
-        let alone = alone.zip(view.alone_until(rules)).map(|(sent, until)| sent.after(self.lease).min(until));
+        ends.sort_unstable_by(|a, b| b.cmp(a));
+        let majority = ends.get(config.majority().saturating_sub(1)).copied();
+        let alone = alone.zip(view.alone_until(rules)).map(|(own, until)| own.min(until));
         if alone > majority {
             Mark::HoldsAlone.hit();
         }

@@ -6,10 +6,36 @@
 //!
 //! **Invariant.** Rounded up, integers only.
 
-use crate::limits::{CLOCK_DRIFT_PPM, GATE_SLACK_MAX, HANDOVER_GUARD, LEASE_MAX, LEASE_PROLONGED_BY};
+use crate::limits::{
+    CLOCK_DRIFT_PPM, GATE_SLACK_MAX, HANDOVER_GUARD, HANDOVER_GUARD_MIN, LEASE_MAX, LEASE_PROLONGED_BY,
+};
 use crate::time::Span;
+use serde::{Deserialize, Serialize};
 
 const MILLION: u64 = 1_000_000;
+
+/// The length that one request asks for, in place of the plan's (rule P18).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Length {
+    pub lease_ms: u32,
+    /// How long the sender's gate may stay open after that.
+    pub slack_ms: u32,
+}
+
+impl Length {
+    /// No more than the longest lease, for which rules P2 and P7 allow.
+    #[must_use]
+    pub fn lease(self) -> Span {
+        Span::from_ms(self.lease_ms.into()).min(LEASE_MAX)
+    }
+
+    /// As [`promise_span`]. A short lease has a shorter guard, because its frames are in flight only briefly.
+    pub(crate) fn promise(self) -> Span {
+        let slack = Span::from_ms(self.slack_ms.into()).min(GATE_SLACK_MAX);
+        let guard = self.lease().part(6).clamp(HANDOVER_GUARD_MIN, HANDOVER_GUARD);
+        on_any_clock(self.lease().plus(slack)).plus(guard)
+    }
+}
 
 /// The length of a promise, from the receipt of a request, for a lease whose gate closes up to `slack` late.
 /// [`HANDOVER_GUARD`] is added to separate the old holder's last frame from the new holder's first.
@@ -56,6 +82,12 @@ mod tests {
             let promised = u128::from(promise_span(lease, slack).as_ns() - HANDOVER_GUARD.as_ns()) * 990_000;
             prop_assert!(promised >= held);
             prop_assert!(promised < held + 1_000_000, "no longer than needed");
+        }
+
+        #[test]
+        fn no_request_gets_a_promise_that_outlasts_the_silence(lease_ms: u32, slack_ms: u32) {
+            let length = Length { lease_ms, slack_ms };
+            prop_assert!(length.lease() < length.promise() && length.promise() <= OUTLIVED);
         }
 
         #[test]

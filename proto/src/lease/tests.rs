@@ -50,11 +50,11 @@ fn blank() -> Record {
 }
 
 fn ask(epoch: Epoch, seq: Instant) -> Message {
-    Message::Ask { epoch, config_index: 1, seq: seq.as_ns() }
+    Message::Ask { epoch, config_index: 1, seq: seq.as_ns(), length: None }
 }
 
 fn agreed(epoch: Epoch, seq: Instant) -> Message {
-    Message::Answer { epoch, config_index: 1, seq: seq.as_ns(), verdict: Verdict::Agreed }
+    Message::Answer { epoch, config_index: 1, seq: seq.as_ns(), verdict: Verdict::Agreed, length: None }
 }
 
 struct Peer {
@@ -114,6 +114,7 @@ impl Mesh {
             heard,
             address,
             free_at,
+            length: None,
         };
         let mut out = Vec::new();
         call(lease, self.now, &view, &mut out);
@@ -208,8 +209,18 @@ impl Solo {
         let (me, plan) = (node(3), Some(&self.plan));
         let (pair_confirmed, heard) = (false, at);
         let (config, address, free_at) = (&self.config, self.address, self.free_at);
-        let view =
-            View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
+        let view = View {
+            me,
+            config,
+            plan,
+            readiness,
+            pair_confirmed,
+            third_vote: None,
+            heard,
+            address,
+            free_at,
+            length: None,
+        };
         let mut out = Vec::new();
         self.lease.receive(at, &view, node(from), message, &mut out);
         out
@@ -478,7 +489,7 @@ fn a_refusal_says_exactly_when_to_ask_again_and_above_what() {
         promised_to: Some(node(1)),
     };
     let seq = ms(100).as_ns();
-    let message = Message::Answer { epoch: epoch(5, 1), config_index: 1, seq, verdict };
+    let message = Message::Answer { epoch: epoch(5, 1), config_index: 1, seq, verdict, length: None };
     assert_eq!(out, [Output::Send { to: node(2), message }]);
 }
 
@@ -558,7 +569,7 @@ fn a_voter_that_saw_a_newer_configuration_never_answers_under_an_older_one() {
     assert!(!voter.agrees(ms(0), 1, epoch(5, 0)));
     voter.config.index = 2;
     let Message::Ask { epoch, seq, .. } = ask(epoch(5, 0), ms(1)) else { unreachable!() };
-    let out = voter.receive(ms(1), 1, Message::Ask { epoch, config_index: 2, seq });
+    let out = voter.receive(ms(1), 1, Message::Ask { epoch, config_index: 2, seq, length: None });
     assert_eq!(out.len(), 2);
 }
 
@@ -681,7 +692,13 @@ fn a_lying_voter_does_not_keep_an_honest_majority_from_agreeing() {
     for rank in [1, 4_000, 65_000, u32::MAX] {
         let highest = epoch(5, rank);
         let verdict = Verdict::Refused { highest, retry_after_ms: u32::MAX, promised_to: Some(node(9)) };
-        let lie = Message::Answer { epoch: epoch(5, 0), config_index: 1, seq: START.as_ns(), verdict };
+        let lie = Message::Answer {
+            epoch: epoch(5, 0),
+            config_index: 1,
+            seq: START.as_ns(),
+            verdict,
+            length: None,
+        };
         mesh.call(node(1), |lease, now, view, out| lease.receive(now, view, node(3), lie, out));
     }
     mesh.run_until(ms(1_000));
@@ -709,8 +726,18 @@ fn a_confirmation_ages_with_the_configuration_and_survives_an_agent_restart() {
     let (me, readiness) = (node(3), Readiness::Never);
     let (config, pair_confirmed, heard) = (&voter.config, false, START);
     let (plan, address, free_at) = (None, WWW, Instant::ZERO);
-    let view =
-        View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
+    let view = View {
+        me,
+        config,
+        plan,
+        readiness,
+        pair_confirmed,
+        third_vote: None,
+        heard,
+        address,
+        free_at,
+        length: None,
+    };
     let expected = Confirmation { node: me, config_index: 2, age_ms: 700, pair_left: false };
     assert_eq!(restarted.confirmation(ms(700), &view), expected);
     let later = restarted.confirmation(ms(1).after(OUTLIVED), &view);
@@ -724,7 +751,7 @@ fn messages_are_golden_bytes_and_fit_a_datagram() {
     let golden = [1, 2, 251, 2, 1, 3, 1, 4];
     assert_eq!(bytes, golden);
     let verdict = Verdict::Refused { highest: epoch(1, 2), retry_after_ms: 3, promised_to: Some(node(4)) };
-    let answer = Message::Answer { epoch: epoch(5, 6), config_index: 7, seq: 8, verdict };
+    let answer = Message::Answer { epoch: epoch(5, 6), config_index: 7, seq: 8, verdict, length: None };
     let bytes = encode(&answer, LEASE_FRAME_BYTES_MAX).unwrap();
     assert_eq!(bytes, [1, 1, 5, 6, 7, 8, 1, 1, 2, 3, 1, 4]);
     assert_eq!(decode::<Message>(&bytes, LEASE_FRAME_BYTES_MAX), Ok(answer));

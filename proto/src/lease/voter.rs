@@ -8,7 +8,7 @@
 
 use super::record::{BootId, Promise, Record};
 use super::span::{OUTLIVED, prolonged_promise, promise_span};
-use super::{Rules, Verdict, View};
+use super::{Length, Rules, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
 use crate::plan::Epoch;
@@ -125,11 +125,12 @@ impl Voter {
         asker: NodeId,
         epoch: Epoch,
         config_index: u64,
+        length: Option<Length>,
     ) -> Verdict {
         match self.refusal_delay(now, view, asker, epoch, config_index) {
             Some(retry_after) => self.refusal(now, retry_after),
             None => {
-                self.agree(now, view, asker, epoch);
+                self.agree(now, view, asker, epoch, length.map(Length::promise));
                 Verdict::Agreed
             }
         }
@@ -208,15 +209,17 @@ impl Voter {
         if used_up || too_far { Some(Span::ZERO) } else { None }
     }
 
-    fn agree(&mut self, now: Instant, view: &View<'_>, asker: NodeId, epoch: Epoch) {
+    /// `asked` is the length of the promise, if the request names one.
+    fn agree(&mut self, now: Instant, view: &View<'_>, asker: NodeId, epoch: Epoch, asked: Option<Span>) {
         if self.renews(now, view, asker, epoch) {
             let Some(promise) = self.promise.as_mut() else { return };
             if !promise.runs(now) {
                 Mark::RenewedAfterTheEnd.hit();
             }
             let earlier = if epoch < promise.epoch { promise.length_before } else { Span::ZERO };
-            let end = now.after(promise.length.max(earlier));
-            promise.end_ns = promise.end_ns.max(end.as_ns());
+            let end = now.after(asked.unwrap_or(promise.length.max(earlier)));
+            let kept_ns = if self.rules.has(Rule::P18Longest) { promise.end_ns } else { 0 };
+            promise.end_ns = kept_ns.max(end.as_ns());
             return;
         }
         let Some((plan, successor)) =
@@ -225,7 +228,7 @@ impl Voter {
             return;
         };
         let length = promise_span(plan.lease(), successor.slack());
-        let end_ns = now.after(length).as_ns();
+        let end_ns = now.after(asked.unwrap_or(length)).as_ns();
         let (address, length_before) = (view.address, Span::ZERO);
         let fresh = Promise { to: asker, epoch, first: epoch, address, end_ns, length, length_before };
         // A valid promise can only belong to the requester here, so the new epoch continues it. A node that

@@ -200,6 +200,9 @@ pub struct Status {
     /// The system vendor in its DMI data, which names the hosting provider; empty if there is none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub vendor: String,
+    /// For how long it still refuses every lease, because it may have forgotten a promise.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub votes_in_ms: u64,
 }
 
 impl Status {
@@ -340,4 +343,7 @@ pub struct EndpointStatus {
     pub holding_page: bool,
     /// Why this node cannot serve it.
     pub trouble: Option<String>,
+    /// The lease that this node asks for, unless that is fixed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lease_ms: Option<u32>,
 }

@@ -62,6 +62,7 @@ use sanctions::Sanctions;
 use serving::address_conflicts::Probes;
 use serving::forwarding::ForwardingState;
 use serving::handover::Handovers;
+use serving::lease_length::Delays;
 use serving::leases::Leases;
 use serving::rollback_check::{Joining, Phase};
 use serving::shutdown::Shutdown;
@@ -120,6 +121,7 @@ pub struct Mesh {
     // Serving.
     joining: Joining,
     leases: Leases,
+    delays: Delays,
     handovers: Handovers,
     probes: Probes,
     tiebreak: Tiebreak,
@@ -162,6 +164,7 @@ impl Mesh {
             features: Features::default(),
             joining,
             leases: Leases::new(now, start.records, start.uplink),
+            delays: Delays::new(now),
             handovers: Handovers::default(),
             probes: Probes::default(),
             tiebreak: Tiebreak::new(start.seed),
@@ -409,7 +412,9 @@ impl Mesh {
     /// starved.
     fn detect_stall(&mut self, now: Instant, out: &mut Vec<Effect>) {
         // Nothing depends on timing before the rollback check has passed, and startup may be slow.
-        if self.joining.is_running() && now.since(self.deadline()) >= STALL_MIN {
+        let deadline = if self.joining.is_running() { self.deadline() } else { Instant::NEVER };
+        self.delays.record_call(now, deadline);
+        if now.since(deadline) >= STALL_MIN {
             self.health.record_stall(now);
             self.reporter.expedite();
             // The event may have waited as long as this agent, so it is no sign that peers still accept this machine.

@@ -41,7 +41,7 @@ impl PeerTable {
     }
 
     /// Zero if the peer is not connected.
-    pub(super) fn rtt_us(&self, peer: NodeId) -> u32 {
+    pub(crate) fn rtt_us(&self, peer: NodeId) -> u32 {
         self.rtt_us.get(&peer).copied().unwrap_or_default()
     }
 

@@ -26,6 +26,7 @@ impl Mesh {
             recipients: if self.raft.leading { self.features.outbox.recipients(now.at) } else { Vec::new() },
             readable: self.upgrading.readable(),
             vendor: String::new(),
+            votes_in_ms: self.leases.records().silent_until().since(now.at).as_ms(),
         }
     }
 
@@ -62,6 +63,7 @@ impl Mesh {
             ready: self.is_ready(spec),
             holding_page: self.serving().get(name).is_some_and(|serving| serving.holding_page),
             trouble: self.trouble(name, spec),
+            lease_ms: self.lease_length(now.at, name).map(|length| length.lease_ms),
         };
         self.state.site.endpoints.iter().map(endpoint).collect()
     }

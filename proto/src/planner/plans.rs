@@ -11,8 +11,10 @@ use crate::plan::{Plan, Successor};
 use crate::report::{LeaseSeen, Report};
 use crate::sentences::stored;
 use crate::site::EndpointSpec;
+use crate::site::lease_mode::Measured;
 use crate::state::State;
 use crate::text::bounded_text;
+use crate::time::Span;
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::cmp::Reverse;
 
@@ -78,9 +80,11 @@ fn cause(
     let old = plan.seats.first()?.node;
     let node = state.name_of(old);
     let failed = inventory.down(old, &state.site).find(|(service, _)| spec.services.contains(*service));
+    let ideal = Measured { round_trip: Some(Span::ZERO), worst_delay: Span::ZERO, has_exact_gate: true };
+    let shortest = state.site.lease_for(name, ideal).unwrap_or(plan.lease());
     Some(match failed {
         _ if state.is_isolated(old) => Cause::Isolated { node },
-        _ if is_silent(inventory, old, plan) => Cause::Silent { node },
+        _ if is_silent(inventory, old, shortest) => Cause::Silent { node },
         _ if !state.members.contains_key(&old) => Cause::Removed { node },
         _ if !state.candidates().contains(&old) => Cause::Drained { node },
         Some((service, output)) => {
@@ -97,11 +101,12 @@ fn cause(
     })
 }
 
-/// Whether most reporting nodes have not heard from `node` for a full lease.
-fn is_silent(inventory: &Inventory, node: NodeId, plan: &Plan) -> bool {
+/// Whether most reporting nodes have not heard from `node` for a full lease, as short as that can be.
+fn is_silent(inventory: &Inventory, node: NodeId, shortest: Span) -> bool {
     let others = || inventory.live_reports().filter(|report| report.from != node);
-    let misses =
-        |report: &&Report| report.reach_of(node).is_none_or(|reach| reach.heard_ms_ago >= plan.lease_ms);
+    let misses = |report: &&Report| {
+        report.reach_of(node).is_none_or(|reach| u64::from(reach.heard_ms_ago) >= shortest.as_ms())
+    };
     2 * others().filter(misses).count() > others().count()
 }
 

@@ -9,8 +9,10 @@ pub mod dns;
 mod driver;
 pub mod floating_ip;
 pub mod guard;
+pub mod hang;
 pub mod health;
 pub mod holding;
+pub mod lease_mode;
 mod ports;
 mod reload;
 pub mod tokens;
@@ -125,7 +127,7 @@ pub struct EndpointSpec {
     /// The services that have to be healthy on its holder.
     pub services: BTreeSet<Name>,
     pub driver: Driver,
-    /// How long a holder may serve without renewing.
+    /// How long a holder may serve without renewing, unless `lease_mode` chooses another length.
     pub lease_ms: u32,
     /// Nodes that come first when a holder has to be chosen. A preference never causes a move.
     pub prefer: Vec<Name>,
@@ -137,6 +139,8 @@ pub struct EndpointSpec {
     /// Its names besides `host`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub aliases: Vec<Alias>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lease_mode: lease_mode::LeaseMode,
 }
 
 /// The membership policy: the changes that may happen without an operator. Signed as part of the site.
@@ -521,6 +525,7 @@ mod tests {
             holding: HoldingText::default(),
             forward: None,
             aliases: Vec::new(),
+            lease_mode: Default::default(),
         }
     }
 

@@ -236,7 +236,8 @@ fn the_largest_report_can_be_signed_and_sent() {
 #[test]
 fn the_largest_datagram_fits() {
     let verdict = Verdict::Refused { highest: EPOCH, retry_after_ms: u32::MAX, promised_to: Some(NODE) };
-    let answer = Lease::Answer { epoch: EPOCH, config_index: u64::MAX, seq: u64::MAX, verdict };
+    let length = Some(stead_proto::lease::Length { lease_ms: u32::MAX, slack_ms: u32::MAX });
+    let answer = Lease::Answer { epoch: EPOCH, config_index: u64::MAX, seq: u64::MAX, verdict, length };
     let (incarnation, term, durable) = (u64::MAX, u64::MAX, (u64::MAX, u64::MAX));
     let proof = key(1).sign(CLUSTER, &stead_proto::report::Progress { incarnation, term, durable }).ok();
     let memory = Memory { incarnation, term, durable, shared: u64::MAX, proof };

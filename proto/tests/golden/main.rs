@@ -25,6 +25,7 @@ mod hosts;
 mod identity;
 mod jobs;
 mod largest;
+mod lengths;
 mod messages;
 mod notify;
 mod pages;
@@ -71,6 +72,7 @@ pub(crate) fn all() -> Samples {
     jobs::add(&mut samples);
     release::add(&mut samples);
     hostile::add(&mut samples);
+    lengths::add(&mut samples);
     samples
 }
 

@@ -28,8 +28,8 @@ fn verdicts() -> [(&'static str, Verdict); 2] {
 fn leases() -> [(&'static str, lease::Message); 5] {
     use lease::Message;
     every!(Message:
-        Ask { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
-        Answer { epoch: epoch(70_000, 1), config_index: 400, seq: NS, verdict: Verdict::Agreed };
+        Ask { epoch: epoch(70_000, 1), config_index: 400, seq: NS, length: None };
+        Answer { epoch: epoch(70_000, 1), config_index: 400, seq: NS, verdict: Verdict::Agreed, length: None };
         Release { epoch: epoch(70_000, 1), next: Some(NodeId(300)) };
         Prolong { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
         Prolonged { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
@@ -37,7 +37,7 @@ fn leases() -> [(&'static str, lease::Message); 5] {
 }
 
 fn answer(verdict: Verdict) -> lease::Message {
-    lease::Message::Answer { epoch: epoch(70_000, 1), config_index: 400, seq: NS, verdict }
+    lease::Message::Answer { epoch: epoch(70_000, 1), config_index: 400, seq: NS, verdict, length: None }
 }
 
 fn elections() -> [(&'static str, election::Message); 2] {

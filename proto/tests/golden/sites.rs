@@ -105,6 +105,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
         prefer: vec![name("berlin-3"), name("berlin-1")],
         forward: None,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
         holding: HoldingText {
             title: "Gleich zurück".into(),
             message: "Nothing is lost.".into(),

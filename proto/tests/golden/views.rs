@@ -126,7 +126,7 @@ fn peer(liveness: Liveness) -> PeerStatus {
     }
 }
 
-fn endpoint() -> EndpointStatus {
+pub(crate) fn endpoint() -> EndpointStatus {
     EndpointStatus {
         name: name("www"),
         serving: Some((epoch(70_000, 1), 349)),
@@ -134,6 +134,7 @@ fn endpoint() -> EndpointStatus {
         ready: true,
         holding_page: true,
         trouble: Some("the uplink is down".into()),
+        lease_ms: None,
     }
 }
 
@@ -147,7 +148,7 @@ fn rung() -> FallbackSeen {
     }
 }
 
-fn status() -> Status {
+pub(crate) fn status() -> Status {
     let silent = PeerStatus { heard_ms_ago: None, report: None, ..peer(Liveness::Lost) };
     Status {
         node: NodeId(1),
@@ -166,6 +167,7 @@ fn status() -> Status {
         recipients: notify::seen(),
         readable: BTreeMap::new(),
         vendor: String::new(),
+        votes_in_ms: 0,
     }
 }
 

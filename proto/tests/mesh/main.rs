@@ -28,6 +28,7 @@ mod idle_holder;
 mod invitations;
 mod isolation;
 mod jobs;
+mod lease_length;
 mod notifications;
 mod operators;
 mod pages;

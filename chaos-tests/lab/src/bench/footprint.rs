@@ -22,6 +22,8 @@ pub struct Footprint {
     pub received: f64,
     /// Resident memory, in KiB.
     pub rss_kib: f64,
+    /// The most that this has ever been.
+    pub rss_kib_max: f64,
     /// Resident memory without file-backed pages, which are loaded on demand.
     pub anonymous_kib: f64,
     /// Open files and sockets.
@@ -63,6 +65,7 @@ impl Footprint {
             received: number(&counters, 0)?,
             sent: number(&counters, 8)?,
             rss_kib: said("VmRSS:")?,
+            rss_kib_max: said("VmHWM:")?,
             anonymous_kib: said("RssAnon:")?,
             descriptors: f64::from(u32::try_from(fs::read_dir(format!("/proc/{pid}/fd"))?.count())?),
             threads: said("Threads:")?,

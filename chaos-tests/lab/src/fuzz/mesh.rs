@@ -142,6 +142,7 @@ fn site() -> Site {
         holding: HoldingText::default(),
         forward: None,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
     };
     site.endpoints.insert(name("www"), spec);
     site

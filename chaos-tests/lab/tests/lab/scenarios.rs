@@ -9,8 +9,9 @@ use std::time::Duration;
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_deploy::lab::overlap::Report;
-use stead_lab::failover::{FailoverLab, Scenario};
+use stead_lab::failover::{FailoverLab, Scenario, give_boot_id};
 use stead_node::vip::{announce::Announcer, rtnl::Rtnl};
+use stead_proto::site::lease_mode::LeaseMode;
 use stead_proto::time::Span;
 use stead_test_attribute::needs;
 
@@ -80,6 +81,41 @@ fn play_all(family: Family) {
         let longest = run.outage.max(run.aftershock);
         assert!(longest <= OUTAGE_MAX, "{}: visitors waited {longest}", scenario.name());
     }
+    let report = rehearsal.verdict().expect("the tap saw everything");
+    assert!(report.is_clean() && !report.addresses.is_empty(), "{report}");
+    drop(rehearsal);
+    std::fs::remove_dir_all(files).expect("the files go");
+}
+
+#[needs(root)]
+#[test]
+fn a_lease_follows_the_network_and_only_a_voter_that_may_have_promised_is_silent() {
+    let (mut rehearsal, files) = rehearsal(3, None, Family::Ip4);
+    let stage = rehearsal.stage();
+    stage
+        .change_site(|site| site.endpoints.values_mut().for_each(|spec| spec.lease_mode = LeaseMode::Auto))
+        .unwrap();
+    // An agent ignores the delays of its first seconds, so this holds on a busy machine too.
+    let voter = (stage.until_served().unwrap() + 1) % 3;
+    stage.kill_agent(voter).unwrap();
+    give_boot_id(stage, voter, env!("CARGO_BIN_EXE_stead_under_test").as_ref(), 1).unwrap();
+    stage.start_agent(voter).unwrap();
+    assert_eq!(
+        stage.until("it answers", SERVED_WITHIN, |stage| stage.status(voter).ok()).unwrap().votes_in_ms,
+        0
+    );
+    let is_short =
+        |stage: &mut LabMesh| stage.status(voter).ok()?.endpoints.first()?.lease_ms.filter(|ms| *ms < 350);
+    stage.until("it asks for a short lease", SERVED_WITHIN, is_short).unwrap();
+
+    stage.kill_agent(voter).unwrap();
+    std::fs::remove_file(stage.player(voter).unwrap().directory().join("run/lease")).unwrap();
+    stage.start_agent(voter).unwrap();
+    assert!(
+        stage.until("it answers", SERVED_WITHIN, |stage| stage.status(voter).ok()).unwrap().votes_in_ms > 0
+    );
+    rehearsal.until_healthy().unwrap();
+    rehearsal.play(Scenario::AgentStopped).unwrap();
     let report = rehearsal.verdict().expect("the tap saw everything");
     assert!(report.is_clean() && !report.addresses.is_empty(), "{report}");
     drop(rehearsal);

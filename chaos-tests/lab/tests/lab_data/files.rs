@@ -20,18 +20,9 @@ const UPLOADS: &str = "/run/database/uploads";
 fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
     run(|lab| {
         let name: Name = "uploads".parse()?;
-        let spec = FilesSpec {
-            intake: Intake::default(),
-            on: vec!["a".parse()?, "b".parse()?],
-            path: UPLOADS.into(),
-            every_ms: 1_000,
-            kind: FilesKind::Directory,
-        };
         lab.server(0)?.shell(&format!("mkdir -p {UPLOADS}/2027"))?;
         inside(lab, 0, "seq 400000 > 2027/large; echo old > both.txt; echo old > deleted")?;
-        lab.until("the site has the directory", |lab| {
-            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
-        })?;
+        lab.share("uploads", UPLOADS, FilesKind::Directory, 1_000)?;
         lab.until_status_says(&format!("b cannot copy uploads: {UPLOADS} does not exist"))?;
         lab.server(1)?.shell(&format!("mkdir {UPLOADS}"))?;
         until(lab, 1, "seq 400000 | cmp - 2027/large; test -f both.txt; test -f deleted")?;
@@ -100,13 +91,6 @@ fn cut_power_during_the_first_copy() -> anyhow::Result<()> {
 fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
     run(|lab| {
         let (name, kind): (Name, _) = ("shop".parse()?, FilesKind::Sqlite { endpoint: "www".parse()? });
-        let spec = FilesSpec {
-            intake: Intake::default(),
-            on: vec!["a".parse()?, "b".parse()?],
-            path: format!("{UPLOADS}/shop.db"),
-            every_ms: 1_000,
-            kind,
-        };
         let sql = |text: &str| format!("sqlite3 -cmd '.timeout 30000' shop.db \"{text}\"");
         let has =
             |notes: &str| format!("test \"$({})\" = {notes}", sql("select group_concat(note) from entries"));
@@ -120,9 +104,7 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
             ),
         )?;
         hold(lab, 0)?;
-        lab.until("the site has the database", |lab| {
-            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
-        })?;
+        lab.share("shop", &format!("{UPLOADS}/shop.db"), kind, 1_000)?;
         for (note, all) in [("first", "first"), ("second", "first,second")] {
             inside(lab, 0, &write(note))?;
             until(lab, 1, &format!("test -s shop.db; {}", has(all)))?;

@@ -48,6 +48,9 @@ enum Weakness {
     /// Silence after a restart without a record.
     #[value(name = "P7")]
     P7,
+    /// That silence counts from the boot, although an agent has run since.
+    #[value(name = "P7-boot")]
+    P7Boot,
     /// Released and expired epochs are never reused.
     #[value(name = "P8")]
     P8,
@@ -69,6 +72,12 @@ enum Weakness {
     /// Voters agree to a prolonged lease without prolonging their promises.
     #[value(name = "P15")]
     P15,
+    /// An agreement counts for the length that the holder wants now.
+    #[value(name = "P18-echo")]
+    P18Echo,
+    /// A shorter promise replaces a longer one.
+    #[value(name = "P18-longest")]
+    P18Longest,
 }
 
 pub fn main(arguments: Arguments) -> anyhow::Result<()> {
@@ -113,6 +122,7 @@ const fn rule(weakness: Weakness) -> Rule {
         Weakness::P1 => Rule::P1,
         Weakness::P2 => Rule::P2,
         Weakness::P7 => Rule::P7,
+        Weakness::P7Boot => Rule::P7Boot,
         Weakness::P8 => Rule::P8,
         Weakness::P8Record => Rule::P8Record,
         Weakness::P14Mode => Rule::P14Mode,
@@ -120,6 +130,8 @@ const fn rule(weakness: Weakness) -> Rule {
         Weakness::P14Wait => Rule::P14Wait,
         Weakness::P14Release => Rule::P14Release,
         Weakness::P15 => Rule::P15,
+        Weakness::P18Echo => Rule::P18Echo,
+        Weakness::P18Longest => Rule::P18Longest,
     }
 }
 

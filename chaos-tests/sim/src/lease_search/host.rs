@@ -57,6 +57,12 @@ pub struct Host {
     pub slack_ms: u32,
     /// The present boot.
     pub boot: u8,
+    /// When that began, on its clock.
+    pub booted: Instant,
+    /// The boot of its last agent, on its disk.
+    pub stored_boot: u8,
+    /// The lease that it asks for, in place of the plan's.
+    pub lease_ms: Option<u32>,
     /// Its tmpfs.
     pub record: Option<Record>,
     /// Valid only while the agent is up.

@@ -14,6 +14,8 @@ pub enum Fault {
     Restart,
     /// Reboot a host: its record is lost.
     Reboot,
+    /// Kill an agent, and empty its run directory: its record is lost in the same boot.
+    Wipe,
     /// Stop an agent for a while (SIGSTOP).
     Pause,
     /// Commit another plan.
@@ -53,6 +55,8 @@ pub struct Mix {
     pub learners: u64,
     /// The lease lengths that plans choose from, in ms.
     pub leases_ms: [u32; 2],
+    /// The lengths that requests choose from instead, in ms, and how often a call changes that choice, in ppm.
+    pub lengths: Option<([u32; 3], u64)>,
     /// The longest time that a gate may need to close, in ms; each node draws its own.
     pub slack_ms_max: u64,
     /// Clocks are at one of their two extremes rather than between.
@@ -87,9 +91,20 @@ const MS: u64 = 1_000_000;
 
 impl Mix {
     pub fn draw(rng: &mut Rng) -> Self {
-        let mix = Self::draw_plain(rng);
-        // Draw from a clone, so that this choice does not affect the other schedules.
+        // Draw from clones, so that these choices do not affect the other schedules.
+        let mix = Self::draw_plain(rng).with_lengths_and_wipes(&mut Rng::new(rng.clone().bits()));
         if rng.clone().chance(120_000) { mix.with_tiebreaker(rng) } else { mix }
+    }
+
+    fn with_lengths_and_wipes(mut self, rng: &mut Rng) -> Self {
+        if rng.chance(500_000) {
+            let [usual_ms, _] = self.leases_ms;
+            // The last one is beyond every bound.
+            let lengths_ms = [usual_ms / 2, usual_ms * 3 / 2, rng.pick(&[usual_ms, usual_ms * 4, 9_000])];
+            self.lengths = Some((lengths_ms, rng.pick(&[5_000, 50_000, 500_000])));
+        }
+        self.faults.extend(rng.chance(150_000).then_some(Fault::Wipe));
+        self
     }
 
     /// Two voters, and faults that are slow enough for a vote of half a minute.
@@ -124,6 +139,7 @@ impl Mix {
             voters: if rng.chance(250_000) { 2 } else { rng.between(2, 5) },
             learners: rng.pick(&[0, 0, 1, 2]),
             leases_ms: [lease_ms, other_ms],
+            lengths: None,
             slack_ms_max: rng.pick(&[0, 0, 20, 500, 2_500]),
             extreme_clocks: rng.chance(700_000),
             loss_ppm: rng.pick(&[0, 0, 10_000, 100_000, 300_000]),

@@ -2,7 +2,7 @@
 //!
 //! A schedule is a small mesh with its own fault mix, in virtual time. Every node runs the real state machine
 //! of `stead-proto` ([`world`]), and an [`oracle`] checks it in true time. A seed replays a schedule step by
-//! step. With rule P1, P2, P7, P8, P14 or P15 disabled, the search must find a violation, which validates both the
+//! step. With rule P1, P2, P7, P8, P14, P15 or P18 disabled, the search must find a violation, which validates both the
 //! rule and the search.
 
 pub mod host;

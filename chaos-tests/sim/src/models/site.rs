@@ -32,6 +32,7 @@ pub(crate) fn domain(lease_ms: u32, forward: Option<Forward>) -> EndpointSpec {
         holding: HoldingText::default(),
         forward,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
     }
 }
 

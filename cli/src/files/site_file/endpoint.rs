@@ -10,10 +10,14 @@ use stead_node::floating::{PROVIDERS, REGIONS, is_identifier};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
 use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
+use stead_proto::site::lease_mode::LeaseMode;
 use stead_proto::site::{Driver, EndpointSpec};
 
-/// The lease duration of each profile, in milliseconds.
-pub(crate) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
+/// The usual length of each profile's lease in milliseconds, and how that changes.
+pub(crate) const PROFILES: [(&str, (u32, LeaseMode)); 2] =
+    [("default", (350, LeaseMode::Fixed)), ("lan", (80, LeaseMode::Lan))];
+/// Without `lease` and `profile`.
+const AUTO: (u32, LeaseMode) = (350, LeaseMode::Auto);
 
 /// Parses the endpoint with index `place`. Invalid values are reported and replaced by placeholders.
 pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
@@ -61,7 +65,7 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     }
     // An invalid `dns` is reported already.
     let forward = forward.filter(|_| driver.is_some());
-    let lease_ms = lease(&table);
+    let (lease_ms, lease_mode) = lease(&table);
     let holding = table.get("holding").and_then(|value| value.table()).map(super::holding::read);
     table.finish();
     EndpointSpec {
@@ -75,6 +79,7 @@ pub(crate) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         holding: holding.unwrap_or_default(),
         forward,
         aliases: aliases.unwrap_or_default(),
+        lease_mode,
     }
 }
 
@@ -193,7 +198,7 @@ fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
     }
 }
 
-fn lease(table: &Table<'_>) -> u32 {
+fn lease(table: &Table<'_>) -> (u32, LeaseMode) {
     let allowed = |ms: u64| u32::try_from(ms).unwrap_or(u32::MAX);
     let lease = table.get("lease");
     let profile = table.get("profile").and_then(|value| profile(&value));
@@ -202,17 +207,18 @@ fn lease(table: &Table<'_>) -> u32 {
     }
     lease
         .and_then(|value| value.ms(allowed(LEASE_MIN.as_ms())..=allowed(LEASE_MAX.as_ms()), "350ms"))
+        .map(|ms| (ms, LeaseMode::Fixed))
         .or(profile)
-        .unwrap_or(PROFILES[0].1)
+        .unwrap_or(AUTO)
 }
 
-fn profile(value: &Value<'_>) -> Option<u32> {
+fn profile(value: &Value<'_>) -> Option<(u32, LeaseMode)> {
     let text = value.text()?;
-    let known = PROFILES.iter().find(|(name, _)| *name == text).map(|(_, ms)| *ms);
+    let known = PROFILES.iter().find(|(name, _)| *name == text).map(|(_, lease)| *lease);
     if known.is_none() {
         value.complain(format!(
-            "unknown profile {text:?}; write \"default\" (350 ms) or \"lan\" (80 ms), or use lease = \
-             \"500ms\" instead"
+            "unknown profile {text:?}; write \"lan\" for servers on one fast network, or remove this key: the lease \
+             then follows the network"
         ));
     }
     known
@@ -249,7 +255,11 @@ pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
         }
     }
     spec.forward.iter().for_each(|forward| forwarding::section::write(&mut lines, forward));
-    lines.set("lease", quoted(&ms_text(spec.lease_ms)));
+    match spec.lease_mode {
+        LeaseMode::Fixed => lines.set("lease", quoted(&ms_text(spec.lease_ms))),
+        LeaseMode::Lan => lines.set("profile", quoted("lan")),
+        LeaseMode::Auto => {}
+    }
     lines.set("prefer", names(spec.prefer.iter()));
     lines.0.push_str(&format!("\n[endpoint.{}.holding]\n", key(name)));
     lines.set("title", quoted(&spec.holding.title));

@@ -28,7 +28,7 @@ use stead_proto::codec::versions::MeshVersion;
 use stead_proto::features::forwarding::Forward;
 use stead_proto::id::Name;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::site::{SettingError, Site};
+use stead_proto::site::{SettingError, Site, lease_mode};
 
 /// Leaves room in the frame for the rest of the operator command.
 const TEXT_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX / 4;
@@ -52,6 +52,9 @@ impl SiteFile {
             spec.forward.take_if(|forward| {
                 version < stead_proto::features::forwarding::SINCE && *forward == Forward::default()
             });
+            if version < lease_mode::SINCE {
+                spec.lease_mode = lease_mode::LeaseMode::Fixed;
+            }
         }
         file
     }

@@ -15,7 +15,7 @@ pub struct Endpoint {
     pub driver: &'static str,
     /// The services that have to be healthy on its holder.
     pub services: Vec<String>,
-    /// How long a holder may serve without renewing.
+    /// How long the holder may serve without renewing. It changes if the lease follows the network.
     pub lease_ms: u32,
     /// `served`, `holding-page`, `contested`, `unsure` or `vacant`.
     pub state: &'static str,

@@ -151,6 +151,8 @@ pub struct Node {
     pub role: Option<&'static str>,
     /// Whether it votes at present.
     pub votes: bool,
+    /// For how long it cannot vote for a holder yet, because it has just booted.
+    pub votes_in_ms: Option<u64>,
     /// Whether an operator drained it.
     pub drained: bool,
     /// The end of its probation; `null` if it is not on probation.

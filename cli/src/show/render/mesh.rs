@@ -96,7 +96,9 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
 pub(crate) fn node_role(node: &Node) -> String {
     match node.role {
         None => String::new(),
-        Some(role @ ("voter" | "witness")) if !node.votes => format!("{role}, no vote now"),
+        Some(role @ ("voter" | "witness")) if !node.votes || node.votes_in_ms.is_some() => {
+            format!("{role}, no vote now")
+        }
         Some("learner") if node.votes => "learner, still votes".into(),
         Some(role) => role.into(),
     }

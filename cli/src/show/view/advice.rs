@@ -48,6 +48,7 @@ pub(crate) fn problems(mesh: &Mesh, agreement: &Agreement<'_>) -> (Health, Vec<S
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
     wrong.extend(mesh.nodes.iter().filter(|_| mesh.voters < 3).filter_map(awaited_vote));
+    wrong.extend(mesh.nodes.iter().filter(|_| !mesh.endpoints.is_empty()).filter_map(silent_voter));
     wrong.extend(unfinished::missing_files(agreement));
     wrong.extend(unfinished::interim_site(agreement));
     wrong.extend(mesh.services.iter().filter_map(failing));
@@ -215,6 +216,16 @@ fn awaited_vote(node: &Node) -> Option<String> {
             node.name
         )
     })
+}
+
+/// A voter that may have forgotten a promise, and waits until that has expired.
+fn silent_voter(node: &Node) -> Option<String> {
+    let ms = node.votes_in_ms.filter(|_| node.votes)?;
+    Some(format!(
+        "{} has just started, and votes in {} s. Until then, a takeover may have to wait for it.",
+        node.name,
+        ms.div_ceil(1_000)
+    ))
 }
 
 fn failing(service: &Service) -> Option<String> {

@@ -43,7 +43,10 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
             Driver::FloatingIp(_) => "floating-ip",
         },
         services: spec.services.iter().map(ToString::to_string).collect(),
-        lease_ms: spec.lease_ms,
+        lease_ms: holding
+            .holder
+            .and_then(|holder| agreement.endpoint_at(holder, name)?.lease_ms)
+            .unwrap_or(spec.lease_ms),
         state: word,
         holder: holding.holder.map(named),
         epoch: holding.epoch.map(|epoch| epoch.to_string()),

@@ -28,6 +28,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         id: id.0,
         role: member.map(|member| member.role.as_str()),
         votes: state.is_some_and(|state| state.config.voters.contains(&id)),
+        votes_in_ms: status.map(|status| status.votes_in_ms).filter(|ms| *ms > 0),
         drained: member.is_some_and(|member| member.standing == Standing::Drained),
         probation_until_unix_ms: member.and_then(|member| match member.standing {
             Standing::Probation { until_unix_ms, .. } => Some(until_unix_ms),

@@ -183,6 +183,7 @@ mod tests {
             holding: HoldingText::default(),
             forward: None,
             aliases: Vec::new(),
+            lease_mode: Default::default(),
         };
         let (epoch, until) = (Epoch { plan: 1, rank }, Instant::ZERO);
         Box::new(Serving { epoch, until, spec, holding_page: false })

@@ -284,6 +284,7 @@ mod tests {
             holding: HoldingText::default(),
             forward: None,
             aliases: Vec::new(),
+            lease_mode: Default::default(),
         };
         Serving { epoch: Epoch { plan: 1, rank: 0 }, until: at(350), spec, holding_page: false }
     }

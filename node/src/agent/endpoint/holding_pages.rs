@@ -167,6 +167,7 @@ mod tests {
             holding: HoldingText::default(),
             forward: None,
             aliases: Vec::new(),
+            lease_mode: Default::default(),
         }
     }
 

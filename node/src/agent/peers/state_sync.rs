@@ -11,6 +11,7 @@ use stead_proto::mesh::{Event, RaftFacts};
 use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::roster::Role as MemberRole;
 use stead_proto::service::Service;
+use stead_proto::site::Site;
 use stead_proto::state::State;
 use stead_proto::time::Span;
 use tokio::signal::unix::{SignalKind, signal};
@@ -50,15 +51,16 @@ pub(crate) trait Prober: Send + 'static {
     fn probe(
         &mut self,
         services: Vec<Service>,
-        fronts: EndpointPorts,
+        site: &Site,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send;
     /// The services being checked.
     fn probed(&self) -> Vec<Name>;
 }
 
 impl Prober for Services {
-    async fn probe(&mut self, services: Vec<Service>, fronts: EndpointPorts) -> Result<(), ServiceError> {
-        self.set_endpoint_ports(fronts);
+    async fn probe(&mut self, services: Vec<Service>, site: &Site) -> Result<(), ServiceError> {
+        self.set_endpoint_ports(EndpointPorts::of(site));
+        self.set_cheap_to_move(site.services_that_move_cheaply());
         self.replace(services).await
     }
 
@@ -84,7 +86,7 @@ pub(crate) async fn state(
         let probed = state.members.get(&me).is_some_and(|member| member.role != MemberRole::Witness);
         let wanted = if probed { state.site.services.values().cloned().collect() } else { Vec::new() };
         let before: Vec<Name> = prober.probed();
-        if let Err(error) = prober.probe(wanted, EndpointPorts::of(&state.site)).await {
+        if let Err(error) = prober.probe(wanted, &state.site).await {
             tracing::error!(%error, "cannot check the services of the site");
         }
         for name in before.into_iter().filter(|name| !state.site.services.contains_key(name)) {

@@ -88,6 +88,8 @@ pub fn run() -> io::Result<()> {
 impl Companion for Relay {
     const NAME: &'static str = "relay";
     const PORT_OFFSET: u16 = 2;
+    /// As much as Linux lets a TCP connection send.
+    const WINDOW_BYTES: u32 = 4 << 20;
     type Table = RelayTable;
     type Activity = RelayActivity;
 

@@ -1,64 +1,90 @@
-//! Small files that are fetched with one question, and written with one sync. Alone, each costs a round trip and two syncs.
+//! Small files that are fetched with few questions, and written with one sync. Alone, each costs a question and two syncs.
 //!
 //! **Invariant.** A batch only saves time. It has no file with a wrong content, and what it lacks is fetched alone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::time::Instant;
 
 use stead_proto::features::files::{Content, FilePath};
 
-use super::messages::{Answer, CHUNK_BYTES, Question};
+use super::messages::{Answer, CHUNK_BYTES, FILES_PER_READ_MAX, Question};
+use super::peer::{AHEAD_MAX, Peer};
 use super::tree::{Staged, Tree};
 
 /// A batch syncs the whole file system. A few uploads are not worth that.
-const FILES_MIN: usize = 8;
-const FILE_BYTES_MAX: u64 = CHUNK_BYTES / 4;
+pub(super) const FILES_MIN: usize = 8;
+pub(super) const FILES_MAX: usize = 5_000;
+pub(super) const FILE_BYTES_MAX: u64 = CHUNK_BYTES / 4;
 
-/// The files that a batch should have.
-#[derive(Default)]
-pub(super) struct Wanted {
-    files: Vec<(FilePath, Content)>,
-    bytes: u64,
-}
+type Wanted = [(FilePath, Content)];
 
 /// Files that are on the disk, and still lack their names.
 #[derive(Default)]
 pub(super) struct Batch(BTreeMap<FilePath, (Content, Staged)>);
 
-impl Wanted {
-    /// Returns `false` if the file is large, or the batch is full. A full one takes no smaller file either, so batches do not overlap.
-    pub(super) fn add(&mut self, path: &FilePath, content: Content) -> bool {
-        let fits = content.bytes <= FILE_BYTES_MAX && self.bytes <= CHUNK_BYTES - FILE_BYTES_MAX;
-        if fits {
-            self.bytes += content.bytes;
-            self.files.push((path.clone(), content));
-        }
-        fits
-    }
-
-    pub(super) fn fetch(self, tree: &Tree, ask: impl Fn(Question) -> Option<Answer>) -> io::Result<Batch> {
-        let mut batch = Batch::default();
-        if self.files.len() < FILES_MIN {
-            return Ok(batch);
-        }
-        let sizes = self.files.iter().map(|(path, content)| (path.clone(), content.bytes)).collect();
-        let Some(Answer::Files(all)) = ask(Question::ReadMany(sizes)) else { return Ok(batch) };
-        for ((path, content), mut data) in self.files.into_iter().zip(all) {
-            let mut partial = tree.begin_in_batch()?;
-            if partial.fill(&content, |_| Ok(std::mem::take(&mut data).into_vec()))? {
-                batch.0.insert(path, (content, partial.staged));
-            }
-        }
-        tree.sync().map(|()| batch)
-    }
-}
-
 impl Batch {
+    /// Asks for no more after `end`. Also returns for how many of the first files it has asked.
+    pub(super) fn fetch(
+        tree: &Tree,
+        peer: &dyn Peer,
+        wanted: &Wanted,
+        end: Instant,
+    ) -> io::Result<(Self, usize)> {
+        let (mut batch, mut rest, mut asked) = (Self::default(), wanted, VecDeque::new());
+        loop {
+            while asked.len() < AHEAD_MAX
+                && !rest.is_empty()
+                && (rest.len() == wanted.len() || Instant::now() < end)
+            {
+                let files;
+                (files, rest) = rest.split_at(in_one_answer(rest));
+                let sizes = files.iter().map(|(path, content)| (path.clone(), content.bytes)).collect();
+                asked.push_back((files, peer.ask_ahead(Question::ReadMany(sizes))));
+            }
+            let Some((files, pending)) = asked.pop_front() else { break };
+            let Some(Answer::Files(all)) = pending() else { break };
+            tree.as_owner(|| {
+                files.iter().zip(all).try_for_each(|(file, data)| batch.add(tree, file, data.into_vec()))
+            })?;
+        }
+        if !batch.0.is_empty() {
+            tree.sync()?;
+        }
+        Ok((batch, wanted.len() - rest.len()))
+    }
+
     pub(super) fn has(&self, path: &FilePath) -> bool {
         self.0.contains_key(path)
+    }
+
+    pub(super) fn get(&self, path: &FilePath, content: &Content) -> Option<&Staged> {
+        self.0.get(path).filter(|(has, _)| has == content).map(|(_, staged)| staged)
     }
 
     pub(super) fn take(&mut self, path: &FilePath, content: &Content) -> Option<Staged> {
         self.0.remove(path).filter(|(has, _)| has == content).map(|(_, staged)| staged)
     }
+
+    fn add(
+        &mut self,
+        tree: &Tree,
+        (path, content): &(FilePath, Content),
+        mut data: Vec<u8>,
+    ) -> io::Result<()> {
+        let mut partial = tree.begin_in_batch()?;
+        if partial.fill(content, |_| Ok(std::mem::take(&mut data)))? {
+            self.0.insert(path.clone(), (*content, partial.staged));
+        }
+        Ok(())
+    }
+}
+
+/// How many of the first files fit into one chunk.
+fn in_one_answer(wanted: &Wanted) -> usize {
+    let sums = wanted.iter().take(FILES_PER_READ_MAX).scan(0, |bytes, (_, content)| {
+        *bytes += content.bytes;
+        Some(*bytes)
+    });
+    sums.take_while(|bytes| *bytes <= CHUNK_BYTES).count().max(1)
 }

@@ -1,25 +1,29 @@
-//! The thread of one directory: scan it, take each peer's changes, report, pause.
+//! The thread of one directory: scan it, take each peer's changes, report, and pause until either side has news.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::features::files::{FilePath, FilesSeen};
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
 use super::follower::Follower;
-use super::job::{Job, PATIENCE, silence_text};
+use super::job::{Job, PATIENCE, Remote, silence_text};
 use super::replica::{Braking, Replica, Scan};
 use super::tree::Unusable;
 
 /// Without changes, the index is stored only so that the trash is emptied.
 const STORE_EVERY_IDLE: Duration = Duration::from_secs(3_600);
-/// A scan, or a write of the index, is followed by a pause so many times as long. That bounds its share of a processor.
+/// A scan of everything, or a write of the index, is followed by a pause so many times as long. That bounds its share of a processor.
 const PAUSE_PER_WORK: u32 = 20;
+/// After so long with one peer, the others have their turn, and so have this server's own changes.
+const PULL: Duration = Duration::from_secs(2);
+/// How often changes are passed on between two scans, at most.
+const GLANCES_PER_SCAN: u32 = 5;
 
 /// The last write of the index.
 #[derive(Default)]
@@ -47,46 +51,133 @@ impl Stored {
     }
 }
 
+/// The scans, and what has come of the last one.
+struct Scanner {
+    last: Result<Scan, Unusable>,
+    /// Of the request that followed it.
+    obeyed: io::Result<()>,
+    brake: Brake,
+    next: Instant,
+    /// The pause that the last scan of everything has earned, and its end.
+    long_pause: (Duration, Instant),
+}
+
+/// What the index adds up to.
+#[derive(Default)]
+struct Totals {
+    /// The run and the sequence that they are of.
+    of: (u64, u64),
+    files: u32,
+    bytes: u64,
+    conflict: Option<FilePath>,
+}
+
 /// Ends when the settings change, or the agent ends.
 pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) {
     let (mut followers, mut run, mut since) = (BTreeMap::<NodeId, Follower>::new(), 0, Instant::now());
-    let (mut stored, mut problem, mut brake) = (Stored::default(), None, Brake::load(home));
+    let (mut stored, mut problem, mut totals) = (Stored::default(), None, Totals::default());
+    let (mut scanner, mut next_glance) = (Scanner::new(home), Instant::now());
     while job.is_wanted() {
+        let has_scanned = scanner.scan_if_due(job, replica);
+        if std::mem::replace(&mut run, replica.run()) != run {
+            (followers, since) = (BTreeMap::new(), Instant::now());
+        }
+        let (pause, mut has_more) = (job.half().max(scanner.long_pause.0), false);
+        let peers = job.context.states.borrow().files_sources(&job.name, job.context.me);
+        followers.retain(|node, _| peers.contains(node));
+        for node in peers.into_iter().filter(|_| scanner.last.is_ok()) {
+            let (mut follower, end) = (followers.remove(&node).unwrap_or_default(), Instant::now() + PULL);
+            has_more |= follower.pull(replica, (node, &followers), &Remote { job, runtime, node }, end);
+            followers.insert(node, follower);
+        }
+        if has_scanned || has_more {
+            stored.update(replica);
+        }
+        totals.update(replica);
+        let mut seen = seen(job, &totals, &scanner.last, &followers, since, PATIENCE + 4 * pause);
+        let failure =
+            stored.failure.as_ref().map(|error| format!("cannot store its index of {}: {error}", job.name));
+        seen.problem = scanner.problem(job).or(failure).or(seen.problem);
+        (seen.is_held, seen.answer) = (scanner.brake.now.is_held, scanner.brake.now.answer);
+        job.report(seen, &mut problem);
+        let is_urgent = || {
+            if Instant::now() >= next_glance && replica.glance() {
+                // A file that keeps changing must not use up the quota.
+                next_glance = Instant::now() + job.half() / GLANCES_PER_SCAN;
+                job.hurry_peers();
+                return true;
+            }
+            replica.take_hurry()
+        };
+        let rest = scanner.next.saturating_duration_since(Instant::now());
+        job.pause(if has_more { Duration::ZERO } else { rest }, is_urgent);
+    }
+}
+
+impl Scanner {
+    fn new(home: &Path) -> Self {
+        let (now, brake) = (Instant::now(), Brake::load(home));
+        Self {
+            last: Ok(Scan::default()),
+            obeyed: Ok(()),
+            brake,
+            next: now,
+            long_pause: (Duration::ZERO, now),
+        }
+    }
+
+    fn scan_if_due(&mut self, job: &Job, replica: &Replica) -> bool {
+        let (begun, brake) = (Instant::now(), &mut self.brake);
+        if begun < self.next {
+            return false;
+        }
+        if begun < self.long_pause.1 && replica.is_unwatched() {
+            self.next = self.long_pause.1.min(begun + job.half());
+            return false;
+        }
         let request = brake.request(job);
         let braking = match (brake::is_on(job), brake.now.is_held) {
             (false, _) => Braking::Off,
             (true, false) => Braking::On,
             (true, true) => Braking::Holding,
         };
-        let (scan, mut has_more) = (replica.scan(braking), false);
-        brake.now.is_held = scan.as_ref().map_or(brake.now.is_held, |scan| scan.is_held);
+        let sequence = replica.with_index(|index| index.sequence);
+        self.last = replica.scan(braking);
+        brake.now.is_held = self.last.as_ref().map_or(brake.now.is_held, |scan| scan.is_held);
         let obeyed =
-            request.filter(|_| scan.is_ok()).map_or(Ok(()), |request| obey(replica, &mut brake, request));
-        let obeyed = obeyed.and(brake.store());
-        if std::mem::replace(&mut run, replica.run()) != run {
-            (followers, since) = (BTreeMap::new(), Instant::now());
+            request.filter(|_| self.last.is_ok()).map_or(Ok(()), |request| obey(replica, brake, request));
+        self.obeyed = obeyed.and(brake.store());
+        if let Some(cost) = self.last.as_ref().map_or(Some(begun.elapsed()), |scan| scan.cost) {
+            self.long_pause = (cost * PAUSE_PER_WORK, Instant::now() + cost * PAUSE_PER_WORK);
         }
-        let pause = job.half().max(scan.as_ref().map_or(Duration::ZERO, |scan| scan.cost * PAUSE_PER_WORK));
-        let peers = job.context.states.borrow().files_sources(&job.name, job.context.me);
-        followers.retain(|node, _| peers.contains(node));
-        for peer in peers.into_iter().filter(|_| scan.is_ok()) {
-            let ask = |question| job.ask(runtime, peer, question);
-            let mut follower = followers.remove(&peer).unwrap_or_default();
-            has_more |= follower.pull(replica, (peer, &followers), ask, Instant::now() + pause);
-            followers.insert(peer, follower);
+        self.next = Instant::now() + job.half();
+        if replica.with_index(|index| index.sequence) != sequence {
+            job.hurry_peers();
         }
-        stored.update(replica);
-        let mut seen = seen(job, replica, &scan, &followers, since, PATIENCE + 4 * pause);
-        let failure =
-            stored.failure.as_ref().map(|error| format!("cannot store its index of {}: {error}", job.name));
-        let disobeyed =
-            obeyed.err().map(|error| format!("cannot carry out the last `stead files` command: {error}"));
+        true
+    }
+
+    fn problem(&self, job: &Job) -> Option<String> {
+        let disobeyed = self.obeyed.as_ref().err();
         let what = format!("lost many files of {} at once", job.name);
-        let held = (brake.now.is_held && scan.is_ok()).then(|| brake::held_text(job, &what));
-        seen.problem = disobeyed.or(held).or(failure).or(seen.problem);
-        (seen.is_held, seen.answer) = (brake.now.is_held, brake.now.answer);
-        job.report(seen, &mut problem);
-        job.pause(if has_more { Duration::ZERO } else { pause }, || false);
+        let held = (self.brake.now.is_held && self.last.is_ok()).then(|| brake::held_text(job, &what));
+        disobeyed.map(|error| format!("cannot carry out the last `stead files` command: {error}")).or(held)
+    }
+}
+
+impl Totals {
+    fn update(&mut self, replica: &Replica) {
+        let run = replica.run();
+        replica.with_index(|index| {
+            if self.of == (run, index.sequence) {
+                return;
+            }
+            *self = Self { of: (run, index.sequence), ..Self::default() };
+            for (path, content) in index.contents() {
+                (self.files, self.bytes) = (self.files + 1, self.bytes.saturating_add(content.bytes));
+                self.conflict = self.conflict.take().or_else(|| path.is_conflict().then(|| path.clone()));
+            }
+        });
     }
 }
 
@@ -110,7 +201,7 @@ fn obey(replica: &Replica, brake: &mut Brake, request: FilesRequest) -> io::Resu
 /// The texts name nothing that keeps changing, because each new text is a line in the incident.
 fn seen(
     job: &Job,
-    replica: &Replica,
+    totals: &Totals,
     scan: &Result<Scan, Unusable>,
     followers: &BTreeMap<NodeId, Follower>,
     since: Instant,
@@ -141,7 +232,10 @@ fn seen(
             (false, ..) => None,
         }
     };
-    let mut seen = FilesSeen {
+    let conflict = |path| format!("has two versions of a file in {name}. Compare them, then delete {path}");
+    FilesSeen {
+        files: totals.files,
+        bytes: totals.bytes,
         skipped: scan.skipped,
         waiting: followers.values().map(Follower::waiting).sum::<usize>().try_into().unwrap_or(u32::MAX),
         behind_ms: followers
@@ -154,19 +248,8 @@ fn seen(
             .failure
             .as_ref()
             .map(|why| format!("cannot read a part of {name}: {why}"))
-            .or(followers.iter().find_map(of_peer)),
+            .or(followers.iter().find_map(of_peer))
+            .or(totals.conflict.as_ref().map(conflict)),
         ..FilesSeen::default()
-    };
-    replica.with_index(|index| {
-        for (path, content) in
-            index.files.iter().filter_map(|(path, known)| Some((path, known.entry.content?)))
-        {
-            (seen.files, seen.bytes) = (seen.files + 1, seen.bytes.saturating_add(content.bytes));
-            if seen.problem.is_none() && path.is_conflict() {
-                seen.problem =
-                    Some(format!("has two versions of a file in {name}. Compare them, then delete {path}"));
-            }
-        }
-    });
-    seen
+    }
 }

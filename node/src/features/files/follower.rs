@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::files::{Entry, FilePath};
+use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::id::NodeId;
 
-use super::batch::{Batch, Wanted};
+use super::batch::{self, Batch};
 use super::job::PATIENCE;
-use super::messages::{Answer, BATCH_FILES_MAX, Cursor, Question};
+use super::messages::{Answer, Cursor, Question};
+use super::peer::{Peer, ReadAhead};
 use super::replica::Replica;
 
 /// No more changes are read while so many wait.
@@ -43,6 +44,17 @@ struct Change {
     entry: Entry,
     /// Each gets one chance in a batch.
     was_batched: bool,
+    /// Whether it was tried in vain. Until it succeeds, it is asked for only in its turn.
+    has_failed: bool,
+}
+
+/// What one pull works with.
+struct Pull<'a> {
+    replica: &'a Replica,
+    from: NodeId,
+    others: &'a BTreeMap<NodeId, Follower>,
+    peer: &'a dyn Peer,
+    end: Instant,
 }
 
 impl Follower {
@@ -50,56 +62,30 @@ impl Follower {
         self.waiting.len()
     }
 
-    /// Works until `end` at least, if there is work. `ask` returns `None` if the peer does not answer. Returns
-    /// whether more could be done at once. A change that another peer has made is taken from that one if possible, so that an undo of
-    /// this peer's changes leaves it alone.
+    /// Works until `end` at least, if there is work. Returns whether more could be done at once. A change that another peer has made
+    /// is taken from that one if possible, so that an undo of this peer's changes leaves it alone.
     pub(super) fn pull(
         &mut self,
         replica: &Replica,
-        (peer, others): (NodeId, &BTreeMap<NodeId, Self>),
-        ask: impl Fn(Question) -> Option<Answer>,
+        (from, others): (NodeId, &BTreeMap<NodeId, Self>),
+        peer: &dyn Peer,
         end: Instant,
     ) -> bool {
         // What waits may be outdated by changes that were not read yet.
         if !std::mem::take(&mut self.has_progress) && self.waiting.len() >= WAITING_MAX {
             (self.cursor, self.waiting) = Default::default();
         }
-        if !self.list(&ask, end) {
+        if !self.list(peer, end) {
             return false;
         }
-        let mut batch = Batch::default();
-        for _ in 0..self.waiting.len() {
-            if let Some(next) = self.begin_batch(replica, others, &ask) {
-                batch = next;
-            }
-            let Some(change) = self.waiting.pop_front() else { break };
-            let (begun, path) = (Instant::now(), &change.path);
-            if self.waits_for_author(replica, others, &change) {
-                self.deferred.entry(path.clone()).or_insert(begun);
-                self.waiting.push_back(change);
-                continue;
-            }
-            self.deferred.remove(path);
-            let read = |offset| {
-                let is_in_time =
-                    begun.elapsed() < FETCH_GRACE + Duration::from_millis(offset / FETCH_BYTES_PER_MS_MIN);
-                match ask(Question::Read { path: path.clone(), offset }).filter(|_| is_in_time) {
-                    Some(Answer::Data(chunk)) => Ok(chunk),
-                    Some(_) | None => Err(io::ErrorKind::TimedOut.into()),
-                }
-            };
-            let taken = replica.take(peer, path, &change.entry, &mut batch, read);
-            self.failure.take_if(|(failed, _)| failed == path && taken.is_ok());
-            if let Err(error) = &taken {
-                self.failure.get_or_insert_with(|| (path.clone(), crate::base::disk::explain(error)));
-            }
-            match taken {
-                Ok(true) => self.has_progress = true,
-                Ok(false) | Err(_) => self.waiting.push_back(change),
-            }
-            if Instant::now() >= end && self.waiting.front().is_some_and(|next| !batch.has(&next.path)) {
+        let pull = Pull { replica, from, others, peer, end };
+        while self.take_batch(&pull) {
+            if Instant::now() >= end && !self.waiting.is_empty() {
                 return self.has_progress;
             }
+        }
+        if !self.take_each(&pull) {
+            return self.has_progress;
         }
         // The failure of a sync shows when the index is stored.
         if self.waiting.is_empty() && replica.sync().is_ok() {
@@ -112,52 +98,107 @@ impl Follower {
         self.has_progress && self.listed_at.is_none()
     }
 
-    fn waits_for_author(&self, replica: &Replica, others: &BTreeMap<NodeId, Self>, change: &Change) -> bool {
+    /// Takes the first small files. Returns whether there were enough for a batch.
+    fn take_batch(&mut self, pull: &Pull<'_>) -> bool {
+        let unbatched = self.waiting.iter().filter(|change| !change.was_batched);
+        let small =
+            self.to_fetch(pull, unbatched).filter(|(_, content)| content.bytes <= batch::FILE_BYTES_MAX);
+        let wanted = Vec::from_iter(small.take(batch::FILES_MAX));
+        if wanted.len() < batch::FILES_MIN {
+            return false;
+        }
+        // Alone, each file meets the same error again, and reports it.
+        let fetched = pull.replica.tree().and_then(|tree| Batch::fetch(&tree, pull.peer, &wanted, pull.end));
+        let (mut batch, asked) = fetched.unwrap_or_else(|_| (Batch::default(), wanted.len()));
+        let asked = BTreeSet::from_iter(wanted.iter().take(asked).map(|(path, _)| path));
+        for mut change in std::mem::take(&mut self.waiting) {
+            change.was_batched |= asked.contains(&change.path);
+            if batch.has(&change.path) {
+                self.take(pull, change, &mut batch, |_| Ok(Vec::new()));
+            } else {
+                self.waiting.push_back(change);
+            }
+        }
+        true
+    }
+
+    /// Tries each change once. Returns `false` if the time has not sufficed.
+    fn take_each(&mut self, pull: &Pull<'_>) -> bool {
+        let files = self.to_fetch(pull, self.waiting.iter()).map(|(path, content)| (path, content.bytes));
+        let mut ahead = ReadAhead::new(pull.peer, files, pull.end);
+        for _ in 0..self.waiting.len() {
+            let Some(change) = self.waiting.pop_front() else { break };
+            let (begun, path) = (Instant::now(), change.path.clone());
+            let read = |offset| {
+                let is_in_time =
+                    begun.elapsed() < FETCH_GRACE + Duration::from_millis(offset / FETCH_BYTES_PER_MS_MIN);
+                match ahead.read(&path, offset).filter(|_| is_in_time) {
+                    Some(Answer::Data(chunk)) => Ok(chunk),
+                    Some(_) | None => Err(io::ErrorKind::TimedOut.into()),
+                }
+            };
+            if self.waits_for_author(pull, &change) {
+                self.deferred.entry(path.clone()).or_insert(begun);
+                self.waiting.push_back(change);
+            } else {
+                self.take(pull, change, &mut Batch::default(), read);
+            }
+            ahead.finish(&path);
+            if Instant::now() >= pull.end && ahead.is_idle() && !self.waiting.is_empty() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A change that cannot be taken goes to the end of the queue.
+    fn take(
+        &mut self,
+        pull: &Pull<'_>,
+        change: Change,
+        batch: &mut Batch,
+        read: impl FnMut(u64) -> io::Result<Vec<u8>>,
+    ) {
+        let path = &change.path;
+        self.deferred.remove(path);
+        let taken = pull.replica.take(pull.from, path, &change.entry, batch, read);
+        self.failure.take_if(|(failed, _)| failed == path && taken.is_ok());
+        if let Err(error) = &taken {
+            self.failure.get_or_insert_with(|| (path.clone(), crate::base::disk::explain(error)));
+        }
+        match taken {
+            Ok(true) => self.has_progress = true,
+            Ok(false) | Err(_) => self.waiting.push_back(Change { has_failed: true, ..change }),
+        }
+    }
+
+    /// The files that are worth asking for before their turn. Those beyond a quota would otherwise be sent again and again.
+    fn to_fetch<'a>(
+        &'a self,
+        pull: &'a Pull<'_>,
+        changes: impl Iterator<Item = &'a Change>,
+    ) -> impl Iterator<Item = (FilePath, Content)> {
+        let due = changes.filter(|change| !change.has_failed && !self.waits_for_author(pull, change));
+        due.filter_map(|Change { path, entry, .. }| Some((path.clone(), pull.replica.lacks(path, entry)?)))
+    }
+
+    fn waits_for_author(&self, pull: &Pull<'_>, change: &Change) -> bool {
         let Change { path, entry, .. } = change;
-        let Some(author) = entry.author().and_then(|author| others.get(&author)) else { return false };
+        let Some(author) = entry.author().and_then(|author| pull.others.get(&author)) else { return false };
         let since = self.deferred.get(path).copied().unwrap_or_else(Instant::now);
         let is_heard = author.heard_at.is_some_and(|at| at.elapsed() < PATIENCE);
         let is_news =
-            replica.with_index(|index| index.hash_of(path)) != entry.content.map(|content| content.hash);
+            pull.replica.with_index(|index| index.hash_of(path)) != entry.content.map(|content| content.hash);
         is_news && is_heard && author.complete_at < Some(since) && since.elapsed() < PATIENCE
     }
 
-    /// Fetches the small files among the next changes, if the very next one is such a file.
-    fn begin_batch(
-        &mut self,
-        replica: &Replica,
-        others: &BTreeMap<NodeId, Self>,
-        ask: impl Fn(Question) -> Option<Answer>,
-    ) -> Option<Batch> {
-        // A peer that is beyond its quota would send everything in vain.
-        if self.failure.is_some() && !self.has_progress {
-            return None;
-        }
-        let mut wanted = Wanted::default();
-        for place in 0..BATCH_FILES_MAX {
-            let is_due =
-                |change: &&Change| !change.was_batched && !self.waits_for_author(replica, others, change);
-            let is_added =
-                self.waiting.get(place).filter(is_due).is_some_and(|Change { path, entry, .. }| {
-                    replica.lacks(path, entry).is_some_and(|content| wanted.add(path, content))
-                });
-            match self.waiting.get_mut(place) {
-                Some(change) if is_added => change.was_batched = true,
-                _ if place == 0 => return None,
-                _ => {}
-            }
-        }
-        // Each file meets the same error again, and reports it.
-        replica.tree().and_then(|tree| wanted.fetch(&tree, ask)).ok()
-    }
-
     /// Returns whether the peer answers.
-    fn list(&mut self, ask: impl Fn(Question) -> Option<Answer>, end: Instant) -> bool {
+    fn list(&mut self, peer: &dyn Peer, end: Instant) -> bool {
         self.listed_at = None;
         while self.waiting.len() < WAITING_MAX {
             let asked = Instant::now();
             let Some(Answer::Changes { entries, next, complete_ms_ago }) =
-                ask(Question::Changes(self.cursor))
+                peer.ask(Question::Changes(self.cursor))
             else {
                 return false;
             };
@@ -168,6 +209,7 @@ impl Follower {
                 path,
                 entry,
                 was_batched: false,
+                has_failed: false,
             }));
             self.listed_at =
                 complete_ms_ago.and_then(|ms| asked.checked_sub(Duration::from_millis(ms.into())));

@@ -5,17 +5,20 @@
 use std::collections::BTreeMap;
 use std::fs::{self};
 use std::io::{self};
+use std::ops::Bound;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use stead_proto::codec;
-use stead_proto::features::files::{Entry, FilePath};
+use stead_proto::features::files::{Content, Entry, FilePath};
 
+use super::messages::CHUNK_BYTES;
 use crate::base::disk::Stamp;
 use crate::base::replace;
 
-/// Entries of the greatest size fill most of a frame.
-const PAGE_ENTRIES_MAX: usize = 250;
+const PAGE_ENTRIES_MAX: usize = 5_000;
+/// Of an encoded entry at most: without its path and authors, and for each author.
+const ENTRY_BYTES_MAX: [usize; 2] = [64, 18];
 const STORED_BYTES_MAX: usize = 512 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,9 +73,35 @@ impl Index {
             return (Vec::new(), self.sequence);
         }
         let mut later = Vec::from_iter(self.files.iter().filter(|(_, known)| known.sequence > sequence));
+        if later.len() > PAGE_ENTRIES_MAX {
+            later.select_nth_unstable_by_key(PAGE_ENTRIES_MAX, |(_, known)| known.sequence);
+            later.truncate(PAGE_ENTRIES_MAX + 1);
+        }
         later.sort_unstable_by_key(|(_, known)| known.sequence);
-        let reached = later.get(PAGE_ENTRIES_MAX).map_or(self.sequence, |(_, known)| known.sequence - 1);
-        later.truncate(PAGE_ENTRIES_MAX);
-        (later.into_iter().map(|(path, known)| (path.clone(), known.entry.clone())).collect(), reached)
+        let [entry_bytes, author_bytes] = ENTRY_BYTES_MAX;
+        let left = later.iter().take(PAGE_ENTRIES_MAX).scan(CHUNK_BYTES, |left_bytes, (path, known)| {
+            let bytes = path.as_bytes().len() + entry_bytes + author_bytes * known.entry.version.len();
+            *left_bytes = left_bytes.checked_sub(bytes.try_into().ok()?)?;
+            Some(((*path).clone(), known.entry.clone()))
+        });
+        let page = Vec::from_iter(left);
+        let reached = later.get(page.len()).map_or(self.sequence, |(_, known)| known.sequence - 1);
+        (page, reached)
+    }
+
+    /// The entry of this path, and those in a directory of that name.
+    pub(super) fn at_or_below<'a>(
+        &'a self,
+        top: &'a FilePath,
+    ) -> impl Iterator<Item = (&'a FilePath, &'a Known)> {
+        let start = [top.as_bytes(), b"/"].concat();
+        let later = self.files.range::<[u8], _>((Bound::Included(start.as_slice()), Bound::Unbounded));
+        let below = later.take_while(move |(path, _)| path.as_bytes().starts_with(&start));
+        self.files.get_key_value(top).into_iter().chain(below)
+    }
+
+    /// Of the files that exist.
+    pub(super) fn contents(&self) -> impl Iterator<Item = (&FilePath, &Content)> {
+        self.files.iter().filter_map(|(path, known)| Some((path, known.entry.content.as_ref()?)))
     }
 }

@@ -67,6 +67,9 @@ impl Receiver {
         let (now, is_filling, mut journal) = (clock::unix_ms(), self.filling.exists(), self.journal());
         let mut line =
             Line::new(now, from, path, [old, new].map(|content| content.map(|content| content.hash)));
+        if is_filling && old.is_none() {
+            return Ok(Admitted { line, place: None, is_filling });
+        }
         let (used_bytes, first) =
             (journal.used_bytes(&self.trash, from, now), self.trash.first_place(now, path));
         // A file may have had the name of one of its directories today, or the reverse.

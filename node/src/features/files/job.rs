@@ -1,6 +1,7 @@
 //! What the thread of a directory or of a database needs: its settings, its peers and its reports.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use stead_proto::codec;
@@ -10,13 +11,15 @@ use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::bounded_text;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::messages::{Answer, Question};
+use super::peer::{Peer, Pending};
 use crate::features::Context;
 use crate::log_events;
-use crate::transport::bulk::{Call, FRAME_BYTES_MAX};
+use crate::transport::bulk::{Call, FRAME_BYTES_MAX, Window};
 
 /// How long a peer may be silent, or this server behind, beyond its usual time.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -25,12 +28,44 @@ const TICK: Duration = Duration::from_millis(100);
 /// The endpoints whose last changes this server should send.
 pub(crate) type Handovers = watch::Receiver<BTreeMap<Name, Handover>>;
 
+/// Of each peer. All directories share them.
+pub(super) type Windows = Arc<Mutex<BTreeMap<NodeId, Arc<Window>>>>;
+
 pub(super) struct Job {
     pub(super) context: Context,
     pub(super) name: Name,
     pub(super) spec: FilesSpec,
     pub(super) call: Call,
     pub(super) handovers: Handovers,
+    pub(super) windows: Windows,
+    /// The agent's runtime, which goes on while this thread waits for the disk.
+    pub(super) background: Handle,
+}
+
+/// One peer of a job.
+pub(super) struct Remote<'a> {
+    pub(super) job: &'a Job,
+    pub(super) runtime: &'a Runtime,
+    pub(super) node: NodeId,
+}
+
+impl Peer for Remote<'_> {
+    fn ask(&self, question: Question) -> Option<Answer> {
+        self.job.ask(self.runtime, self.node, question)
+    }
+
+    fn ask_ahead(&self, question: Question) -> Pending<'_> {
+        let (Self { job, node, .. }, mut task) = (self, JoinSet::new());
+        if let Some(frame) = job.frame(question) {
+            let window =
+                job.windows.lock().unwrap_or_else(PoisonError::into_inner).entry(*node).or_default().clone();
+            let call = (job.call)(*node, frame);
+            task.spawn_on(async move { window.pass(call).await }, &job.background);
+        }
+        Box::new(move || {
+            codec::decode(&self.runtime.block_on(task.join_next())?.ok()?.ok()?, FRAME_BYTES_MAX).ok()
+        })
+    }
 }
 
 impl Job {
@@ -42,9 +77,21 @@ impl Job {
     }
 
     pub(super) fn ask(&self, runtime: &Runtime, peer: NodeId, question: Question) -> Option<Answer> {
-        let frame =
-            codec::encode(&(&self.name, question), FRAME_BYTES_MAX).ok().filter(|_| self.is_wanted())?;
-        codec::decode(&runtime.block_on((self.call)(peer, frame)).ok()?, FRAME_BYTES_MAX).ok()
+        codec::decode(&runtime.block_on((self.call)(peer, self.frame(question)?)).ok()?, FRAME_BYTES_MAX).ok()
+    }
+
+    /// Tells the other servers of new changes. One that does not hear it asks soon anyway.
+    pub(super) fn hurry_peers(&self) {
+        let servers = self.context.states.borrow().files_servers(&self.name);
+        for peer in servers.into_iter().filter(|server| *server != self.context.me) {
+            if let Some(frame) = self.frame(Question::Hurry) {
+                self.background.spawn((self.call)(peer, frame));
+            }
+        }
+    }
+
+    fn frame(&self, question: Question) -> Option<Vec<u8>> {
+        codec::encode(&(&self.name, question), FRAME_BYTES_MAX).ok().filter(|_| self.is_wanted())
     }
 
     /// A change waits for one look there, and for one question from here.
@@ -71,7 +118,7 @@ impl Job {
     }
 
     /// `is_urgent` is asked after each tick.
-    pub(super) fn pause(&self, length: Duration, is_urgent: impl Fn() -> bool) {
+    pub(super) fn pause(&self, length: Duration, mut is_urgent: impl FnMut() -> bool) {
         let end = Instant::now() + length;
         while self.is_wanted() && Instant::now() < end {
             std::thread::sleep(TICK);

@@ -6,7 +6,7 @@ use stead_proto::features::files::{Entry, FilePath};
 
 pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
 /// So many of the longest paths fit into a frame.
-pub(super) const BATCH_FILES_MAX: usize = 250;
+pub(super) const FILES_PER_READ_MAX: usize = 250;
 
 /// How far a server has read a peer's changes.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -31,6 +31,7 @@ pub(super) enum Question {
         count: u8,
     },
     /// Like `Version`, and the asker waits until the peer has fetched its snapshot. From mesh version 11 on.
+    /// For a directory: the asker has new changes.
     Hurry,
     /// So many bytes from the start of each file of a directory; one chunk in all. An older release does not answer.
     ReadMany(Vec<(FilePath, u64)>),

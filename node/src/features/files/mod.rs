@@ -1,6 +1,6 @@
 //! The site's directories, SQLite and Redis: one thread for each that this server has, and answers for the other servers.
 //!
-//! Each server scans its own directory, and fetches what the others have found. `stead_proto::features::files` decides which
+//! Each server watches its own directory, and fetches what the others have found. `stead_proto::features::files` decides which
 //! version of a file stays.
 //!
 //! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
@@ -15,15 +15,17 @@ mod intake;
 mod job;
 mod journal;
 mod messages;
+mod peer;
 mod replica;
 #[cfg(test)]
 mod tests;
 mod trash;
 mod tree;
+mod watcher;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -31,7 +33,7 @@ use stead_proto::codec;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::features::files::undo::{LISTED_MAX, Undo, UndoPreview};
 use stead_proto::id::Name;
-use stead_proto::limits::{DIRECTORIES_MAX, FILES_SERVERS_MAX};
+use stead_proto::limits::FILES_SERVERS_MAX;
 use tokio::process::Command;
 use tokio::sync::mpsc;
 
@@ -43,8 +45,8 @@ use replica::Replica;
 
 /// How often a thread that has ended is noticed.
 const TICK: Duration = Duration::from_secs(1);
-/// An honest peer asks one question about each directory at a time.
-const ANSWERS_MAX: usize = DIRECTORIES_MAX * FILES_SERVERS_MAX;
+/// The transport lets each peer ask eight questions at a time.
+const ANSWERS_MAX: usize = 8 * FILES_SERVERS_MAX;
 /// A file that changes while it is read makes `tar` exit with 1.
 const ARCHIVE: &str = r#"tar --create --sort=name --exclude='.stead-*' --directory "$0" . || [ $? = 1 ]"#;
 
@@ -71,12 +73,18 @@ pub(crate) async fn run(
     handovers: job::Handovers,
 ) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
+    let windows = job::Windows::default();
     loop {
         let state = context.states.borrow_and_update().clone();
         running.retain(|_, (_, thread)| !thread.is_finished());
+        windows
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|node, _| state.members.contains_key(node));
         for (name, spec) in &state.site.files {
             if !running.contains_key(name) && state.files_servers(name).contains(&context.me) {
-                match tokio::task::block_in_place(|| start(&context, &call, &handovers, name, spec)) {
+                match tokio::task::block_in_place(|| start(&context, &call, &handovers, &windows, name, spec))
+                {
                     Ok(started) => drop(running.insert(name.clone(), started)),
                     Err(error) => tracing::warn!(files = %name, %error, "cannot start a thread"),
                 }
@@ -139,6 +147,7 @@ fn start(
     context: &Context,
     call: &Call,
     handovers: &job::Handovers,
+    windows: &job::Windows,
     name: &Name,
     spec: &FilesSpec,
 ) -> std::io::Result<(Shared, thread::JoinHandle<()>)> {
@@ -155,6 +164,8 @@ fn start(
         spec: spec.clone(),
         call: call.clone(),
         handovers: handovers.clone(),
+        windows: windows.clone(),
+        background: tokio::runtime::Handle::current(),
     };
     let for_peers = shared.clone();
     let run = move || {

@@ -19,7 +19,8 @@ use stead_proto::limits::DAY_MS;
 
 use super::batch::Batch;
 use super::follower::Follower;
-use super::messages::{Answer, BATCH_FILES_MAX, CHUNK_BYTES, Question};
+use super::messages::{Answer, CHUNK_BYTES, FILES_PER_READ_MAX, Question};
+use super::peer::{Peer, Pending};
 use super::replica::{Braking, Replica};
 
 const NOBODY: u32 = 65_534;
@@ -88,8 +89,8 @@ fn many_files_and_a_large_one_arrive_with_their_modes_and_times() {
 fn small_files_travel_in_batches() {
     let all = with_files(300);
     let questions = pull_through(&all, Some);
-    // Two pages of changes, and two batches.
-    assert_eq!(questions, 4);
+    // One page of changes, and two questions for files.
+    assert_eq!(questions, 3);
     assert!(all[0].files() == all[1].files());
 }
 
@@ -122,7 +123,131 @@ fn a_batch_gives_a_hostile_peer_one_chunk_and_no_unlisted_file() {
     let asked = names.map(|name| (FilePath::try_from(Vec::from(name)).unwrap(), u64::MAX)).collect();
     let Answer::Files(files) = server.replica.answer(&Question::ReadMany(asked)) else { panic!("no files") };
     let bytes = u64::try_from(files.iter().map(|file| file.len()).sum::<usize>()).unwrap();
-    assert_eq!((files[0].len(), files.len(), bytes), (0, BATCH_FILES_MAX, CHUNK_BYTES));
+    assert_eq!((files[0].len(), files.len(), bytes), (0, FILES_PER_READ_MAX, CHUNK_BYTES));
+}
+
+#[test]
+fn chunks_are_asked_for_ahead_also_across_files_and_a_changed_file_spoils_no_other() {
+    struct Counting<'a>(&'a Replica, Cell<usize>, Cell<usize>);
+    impl Peer for Counting<'_> {
+        fn ask(&self, question: Question) -> Option<Answer> {
+            assert!(matches!(question, Question::Changes(_)), "{question:?} costs a round trip of its own");
+            Some(self.0.answer(&question))
+        }
+
+        fn ask_ahead(&self, question: Question) -> Pending<'_> {
+            self.1.update(|asked| asked + 1);
+            Box::new(move || {
+                self.2.update(|most| most.max(self.1.take()));
+                Some(self.0.answer(&question))
+            })
+        }
+    }
+    let mut all = servers::<2>();
+    ["a", "b", "c"].iter().for_each(|name| all[0].write(name, &name.repeat(1_200_000)));
+    all.iter_mut().for_each(Server::scan);
+    all[0].write("b", "");
+    let peer = Counting(&all[0].replica, Cell::new(0), Cell::new(0));
+    let end = Instant::now() + Duration::from_secs(60);
+    Follower::default().pull(&all[1].replica, (id(0), &BTreeMap::new()), &peer, end);
+    assert_eq!((peer.2.get(), Vec::from_iter(all[1].files().into_keys())), (9, vec!["a".into(), "c".into()]));
+}
+
+#[test]
+fn a_batch_replaces_no_file_that_no_scan_has_seen_yet() {
+    let all = with_files(12);
+    all[1].write("d/3", "mine");
+    pull_through(&all, Some);
+    assert!(all[1].files().into_values().any(|text| text == "mine"), "{:?}", all[1].files());
+}
+
+#[test]
+fn a_page_of_the_longest_entries_fits_a_frame_and_none_is_left_out() {
+    let (mut index, mut listed, mut sequence) = (super::index::Index::default(), 0, 0);
+    let content =
+        Some(Content { hash: [9; 32], bytes: u64::MAX, mode: u16::MAX, modified_unix_ms: u64::MAX });
+    for number in 0..6_000_usize {
+        let (depth, authors) = if number < 600 { (509, 64) } else { (0, 1) };
+        let path = FilePath::try_from(format!("{}{number}", "d/".repeat(depth)).into_bytes()).unwrap();
+        index.put(&path, Entry { version: vec![(NodeId(u64::MAX), u64::MAX); authors], content }, None);
+    }
+    while sequence < index.sequence {
+        let page;
+        (page, sequence) = index.changes(sequence);
+        stead_proto::codec::encode(&page, CHUNK_BYTES.try_into().unwrap()).unwrap();
+        listed += page.len();
+    }
+    assert_eq!(listed, 6_000);
+}
+
+#[test]
+fn only_the_first_scan_looks_at_everything_and_the_others_miss_nothing() {
+    let mut all = with_photos();
+    let changes: [fn(&Server); 7] = [
+        |server| server.write("new/deep/a", "1"),
+        |server| fs::rename(server.path("new"), server.path("moved")).unwrap(),
+        |server| server.write("moved/deep/a", "2"),
+        |server| fs::hard_link(server.path("2027/1"), server.path("moved/link")).unwrap(),
+        |server| fs::File::options().write(true).open(server.path("2027/2")).unwrap().set_len(0).unwrap(),
+        |server| fs::rename(server.path("moved"), server.directory.path().join("outside")).unwrap(),
+        |server| fs::rename(server.directory.path().join("outside"), server.path("2027/back")).unwrap(),
+    ];
+    for change in changes {
+        change(&all[0]);
+        assert_eq!(all[0].replica.scan(Braking::On).unwrap().cost, None);
+        settle(&mut all);
+        assert_eq!(all[0].files(), all[1].files());
+    }
+    symlink("1", all[0].path("2027/link")).unwrap();
+    assert_eq!([(); 2].map(|()| all[0].replica.scan(Braking::On).unwrap().skipped), [1, 1]);
+    fs::remove_file(all[0].path("2027/link")).unwrap();
+    assert_eq!(all[0].replica.scan(Braking::On).unwrap().skipped, 0);
+}
+
+#[test]
+fn after_more_events_than_the_kernel_keeps_a_scan_looks_at_everything() {
+    let mut all = with_photos();
+    let limit = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap();
+    // The kernel joins equal events in a row.
+    for name in ["2027/1", "2027/2"].iter().cycle().take(limit.trim().parse().unwrap()) {
+        fs::File::options().append(true).open(all[0].path(name)).unwrap();
+    }
+    all[0].write("unheard", "1");
+    assert!(all[0].replica.scan(Braking::On).unwrap().cost.is_some());
+    settle(&mut all);
+    assert_eq!(all[0].files(), all[1].files());
+}
+
+#[test]
+fn a_glance_passes_on_what_was_written_but_no_loss_and_no_open_file() {
+    let mut all = with_photos();
+    assert!(!all[1].replica.glance(), "a peer's files are no change");
+    all[0].write("2028/01/new", "1");
+    all[0].write_old("2027/1", "from a backup");
+    fs::remove_file(all[0].path("2027/2")).unwrap();
+    let _upload = fs::File::create(all[0].path("2027/open")).unwrap();
+    let mut wanted = all[1].files();
+    wanted.insert("2028/01/new".into(), "1".into());
+    assert!(all[0].replica.glance());
+    pull(&mut all, 1, 0);
+    assert_eq!(all[1].files(), wanted);
+}
+
+#[test]
+fn a_write_right_after_the_arrival_of_a_file_is_a_change() {
+    let mut all = servers::<2>();
+    for round in 10..40 {
+        all[0].write("a", &format!("a{round}"));
+        all[0].scan();
+        pull(&mut all, 1, 0);
+        fs::write(all[1].path("a"), format!("b{round}")).unwrap();
+        all[1].scan();
+        assert_eq!(
+            all[1].replica.with_index(|index| index.hash_of(&Vec::from("a").try_into().unwrap())),
+            Some(Sha256::digest(format!("b{round}")).into())
+        );
+        settle(&mut all);
+    }
 }
 
 #[test]
@@ -216,7 +341,7 @@ fn a_peer_beyond_its_quota_is_paused_also_after_a_restart_and_another_is_not() {
         follower.pull(
             &all[0].replica,
             (id(from), &BTreeMap::new()),
-            |question| Some(all[from].replica.answer(&question)),
+            &|question: Question| Some(all[from].replica.answer(&question)),
             end,
         );
         assert_eq!(all[0].path(name).exists(), arrives, "{name}");
@@ -421,7 +546,7 @@ fn pull(all: &mut [Server], to: usize, from: usize) {
     follower.pull(
         &all[to].replica,
         (id(from), &all[to].followers),
-        |question| Some(all[from].replica.answer(&question)),
+        &|question: Question| Some(all[from].replica.answer(&question)),
         Instant::now() + Duration::from_secs(60),
     );
     assert_eq!(follower.failure, None);
@@ -439,14 +564,14 @@ fn with_files(count: usize) -> [Server; 2] {
 /// The second server pulls once, and gets what `network` makes of each answer. Returns how often it has asked.
 fn pull_through([from, to]: &[Server; 2], network: impl Fn(Answer) -> Option<Answer>) -> u32 {
     let questions = Cell::new(0);
-    let ask = |question| {
+    let ask = |question: Question| {
         questions.set(questions.get() + 1);
         network(from.replica.answer(&question))
     };
     Follower::default().pull(
         &to.replica,
         (id(0), &to.followers),
-        ask,
+        &ask,
         Instant::now() + Duration::from_secs(60),
     );
     questions.get()

@@ -3,6 +3,8 @@
 //! **Invariant.** Everything in it is done with the rights of its owner, who is root only if the site allows that, and no link is followed.
 //! So neither that user nor a hostile peer gets at a file outside it.
 
+use std::cell::Cell;
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -11,7 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
+use rustix::fs::{
+    Advice, AtFlags, Mode, OFlags, RenameFlags, fadvise, linkat, mkdirat, openat, renameat, renameat_with,
+    unlinkat,
+};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 use stead_proto::features::files::spec::Intake;
@@ -19,6 +24,7 @@ use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 use tokio::process::Command;
 
+use super::watcher::{Paths, Watcher, is_below};
 use crate::base::disk::{Stamp, ensure_room};
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
 use crate::base::{random, sys};
@@ -27,6 +33,7 @@ use crate::base::{random, sys};
 const MARKER: &str = ".stead-files";
 /// A file that is being fetched. Those of a batch have a number after this.
 const PARTIAL: &str = ".stead-partial";
+const WRITE_BACK_BYTES: u64 = 2 << 20;
 
 /// Why a directory cannot be shared. Each text completes a sentence that begins with its path.
 #[derive(Debug, thiserror::Error)]
@@ -73,9 +80,12 @@ pub(crate) struct Tree {
 #[derive(Debug, Default)]
 pub(super) struct Walk {
     pub(super) files: Vec<(FilePath, Stamp)>,
-    pub(super) skipped: u32,
+    /// Links, devices and paths that are too long.
+    pub(super) skipped: Vec<Vec<u8>>,
     /// The first directory that cannot be read.
     pub(super) failure: Option<String>,
+    /// Those that are still to be listed.
+    directories: Vec<Vec<u8>>,
 }
 
 /// A file under construction.
@@ -88,6 +98,7 @@ pub(super) struct Partial {
 pub(super) struct Staged {
     directory: Arc<File>,
     name: String,
+    is_installed: Cell<bool>,
 }
 
 impl Tree {
@@ -146,29 +157,29 @@ impl Tree {
         self.rename(PARTIAL, MARKER)
     }
 
-    /// Lists a few more than [`FILES_MAX`] files at most. It is only a hint: [`Self::read`] tells what is there.
-    pub(super) fn walk(&self) -> Walk {
-        let (mut walk, mut directories) = (Walk::default(), vec![self.path.clone()]);
-        while let Some(directory) = directories.pop().filter(|_| walk.files.len() <= FILES_MAX) {
-            match self.as_owner(|| self.list(&directory, &mut walk, &mut directories)) {
-                Err(error) if !is_absent(&error) => {
-                    let inner = Path::new(".").join(directory.strip_prefix(&self.path).unwrap_or(&directory));
-                    walk.failure.get_or_insert(format!("{inner:?}: {error}"));
-                }
-                Ok(()) | Err(_) => {}
-            }
+    /// Lists these paths, or all; a few more than [`FILES_MAX`] files at most. It is only a hint: [`Self::read`] tells what is there.
+    pub(super) fn walk(&self, paths: Option<&Paths>, watcher: &mut Watcher) -> Walk {
+        let mut walk =
+            Walk { directories: Vec::from_iter(paths.is_none().then(Vec::new)), ..Walk::default() };
+        let all =
+            paths.into_iter().flat_map(|paths| paths.iter().filter(|path| !is_below(paths, path.as_bytes())));
+        for path in all.map(FilePath::as_bytes) {
+            let found = self.as_owner(|| self.full(path).symlink_metadata());
+            let added = found.map(|found| walk.add(path.into(), &found));
+            walk.note(path, added);
+        }
+        while let Some(directory) = walk.directories.pop().filter(|_| walk.files.len() <= FILES_MAX) {
+            let listed = self.as_owner(|| self.list(&directory, &mut walk, watcher));
+            walk.note(&directory, listed);
         }
         walk
     }
 
     /// `None` if there is no regular file.
     pub(super) fn read(&self, path: &FilePath) -> io::Result<Option<File>> {
-        let (mut directories, name) = path.parts();
-        self.as_owner(|| {
-            match directories.try_fold(self.root.try_clone()?, |parent, part| open_directory(&parent, part)) {
-                Err(error) if is_absent(&error) => Ok(None),
-                directory => open_file(&directory?, name),
-            }
+        self.as_owner(|| match self.parent(path, open_directory) {
+            Err(error) if is_absent(&error) => Ok(None),
+            directory => open_file(&*directory?, path.parts().1),
         })
     }
 
@@ -185,21 +196,28 @@ impl Tree {
         Ok(rustix::fs::syncfs(&self.root)?)
     }
 
-    /// The content must be on the disk.
-    pub(super) fn install(&self, staged: &Staged, path: &FilePath) -> io::Result<()> {
-        self.as_owner(|| {
-            let (directory, name) = (self.make_parent(path)?, path.parts().1);
+    /// The content must be on the disk. Returns the stamp that the file has then, if it is still there.
+    pub(super) fn install(&self, staged: &Staged, path: &FilePath) -> io::Result<Option<Stamp>> {
+        self.place(staged, path, |directory, name| {
+            let rename = || renameat(&staged.directory, &staged.name, directory, name);
             // An empty directory gives way.
-            let _ = unlinkat(&directory, name, AtFlags::REMOVEDIR);
-            renameat(&staged.directory, &staged.name, &directory, name)?;
-            if staged.is_in_batch() { Ok(()) } else { directory.sync_all() }
+            rename().or_else(|error| {
+                unlinkat(directory, name, AtFlags::REMOVEDIR).map_err(|_| error).and_then(|()| rename())
+            })
+        })
+    }
+
+    /// The same, but it fails if anything has that name, and on some file systems always.
+    pub(super) fn install_new(&self, staged: &Staged, path: &FilePath) -> io::Result<Option<Stamp>> {
+        self.place(staged, path, |directory, name| {
+            renameat_with(&staged.directory, &staged.name, directory, name, RenameFlags::NOREPLACE)
         })
     }
 
     /// Deletes a file, or gives it another name in its directory.
     pub(super) fn remove(&self, path: &FilePath, to: Option<&FilePath>) -> io::Result<()> {
         self.as_owner(|| {
-            let (directory, name) = (self.make_parent(path)?, path.parts().1);
+            let (directory, name) = (self.make_parent(path, true)?, path.parts().1);
             let Some(to) = to else {
                 unlinkat(&directory, name, AtFlags::empty())?;
                 return directory.sync_all();
@@ -228,9 +246,13 @@ impl Tree {
 
     /// An empty file, in place of any other.
     pub(super) fn create(&self, name: &str) -> io::Result<File> {
-        let _ = self.unlink(name);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::RUSR | Mode::WUSR)?.into()))
+        let create =
+            || self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::RUSR | Mode::WUSR)?.into()));
+        create().or_else(|_| {
+            let _ = self.unlink(name);
+            create()
+        })
     }
 
     pub(super) fn unlink(&self, name: &str) -> io::Result<()> {
@@ -258,47 +280,100 @@ impl Tree {
     }
 
     fn begin_as(&self, name: String) -> io::Result<Partial> {
-        Ok(Partial { file: self.create(&name)?, staged: Staged { directory: self.root.clone(), name } })
+        let file = self.create(&name)?;
+        Ok(Partial {
+            file,
+            staged: Staged { directory: self.root.clone(), name, is_installed: Cell::new(false) },
+        })
     }
 
-    fn list(&self, directory: &Path, walk: &mut Walk, directories: &mut Vec<PathBuf>) -> io::Result<()> {
-        for entry in fs::read_dir(directory)?.take(FILES_MAX + 2) {
-            let entry = entry?;
-            let (full, found) = match entry.metadata() {
-                Err(error) if is_absent(&error) => continue,
-                found => (entry.path(), found?),
-            };
-            match FilePath::try_from(
-                full.strip_prefix(&self.path).unwrap_or(&full).as_os_str().as_bytes().to_vec(),
-            ) {
-                Ok(path) if found.is_file() => walk.files.push((path, Stamp::of(&found))),
-                Ok(_) if found.is_dir() => directories.push(full),
+    fn full(&self, inner: &[u8]) -> PathBuf {
+        self.path.join(OsStr::from_bytes(inner))
+    }
+
+    fn list(&self, directory: &[u8], walk: &mut Walk, watcher: &mut Watcher) -> io::Result<()> {
+        let full = self.full(directory);
+        watcher.watch(&full, directory);
+        for entry in fs::read_dir(full)?.take(FILES_MAX + 2) {
+            let (entry, slash): (_, &[u8]) = (entry?, if directory.is_empty() { b"" } else { b"/" });
+            let name = entry.file_name();
+            if is_partial(name.as_bytes()) {
                 // An agent has died while it was fetching.
-                Err(_) if is_partial(entry.file_name().as_bytes()) => drop(fs::remove_file(full)),
-                Err(_) if entry.file_name().as_bytes().starts_with(RESERVED.as_bytes()) => {}
-                Ok(_) | Err(_) => walk.skipped = walk.skipped.saturating_add(1),
+                let _ = fs::remove_file(entry.path());
+            } else if !name.as_bytes().starts_with(RESERVED.as_bytes()) {
+                match entry.metadata() {
+                    Err(error) if is_absent(&error) => {}
+                    found => walk.add([directory, slash, name.as_bytes()].concat(), &found?),
+                }
             }
         }
         Ok(())
     }
 
-    fn make_parent(&self, path: &FilePath) -> io::Result<File> {
-        path.parts().0.try_fold(self.root.try_clone()?, |parent, part| {
-            let is_new = match mkdirat(&parent, part, Mode::RWXU) {
-                Err(Errno::EXIST) => false,
-                made => made.map(|()| true)?,
-            };
-            let directory = open_directory(&parent, part)?;
-            if is_new {
-                directory.set_permissions(Permissions::from_mode(self.mode))?;
-                parent.sync_all()?;
+    fn place(
+        &self,
+        staged: &Staged,
+        path: &FilePath,
+        rename: impl FnOnce(&File, &[u8]) -> Result<(), Errno>,
+    ) -> io::Result<Option<Stamp>> {
+        self.as_owner(|| {
+            let (directory, name) = (self.make_parent(path, !staged.is_in_batch())?, path.parts().1);
+            rename(&directory, name)?;
+            staged.is_installed.set(true);
+            let installed = open_file(&directory, name).ok().flatten().and_then(|file| file.metadata().ok());
+            if !staged.is_in_batch() {
+                directory.sync_all()?;
             }
-            Ok(directory)
+            Ok(installed.as_ref().map(Stamp::of))
         })
     }
 
-    fn as_owner<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn parent(
+        &self,
+        path: &FilePath,
+        open: impl Fn(&File, &[u8]) -> io::Result<File>,
+    ) -> io::Result<Arc<File>> {
+        path.parts().0.try_fold(self.root.clone(), |parent, part| open(&parent, part).map(Arc::new))
+    }
+
+    /// `is_synced` is whether each new directory is on the disk afterwards.
+    fn make_parent(&self, path: &FilePath, is_synced: bool) -> io::Result<Arc<File>> {
+        self.parent(path, |parent, part| {
+            open_directory(parent, part).or_else(|_| {
+                match mkdirat(parent, part, Mode::RWXU) {
+                    Err(Errno::EXIST) => return open_directory(parent, part),
+                    made => made?,
+                }
+                let directory = open_directory(parent, part)?;
+                directory.set_permissions(Permissions::from_mode(self.mode))?;
+                if is_synced {
+                    parent.sync_all()?;
+                }
+                Ok(directory)
+            })
+        })
+    }
+
+    /// Each method switches by itself. Around many of them, this saves time.
+    pub(super) fn as_owner<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         sys::with_file_rights_of(self.owner, work)?
+    }
+}
+
+impl Walk {
+    fn add(&mut self, path: Vec<u8>, found: &Metadata) {
+        match FilePath::try_from(path.clone()) {
+            Ok(path) if found.is_file() => self.files.push((path, Stamp::of(found))),
+            Ok(_) if found.is_dir() => self.directories.push(path),
+            Ok(_) | Err(_) => self.skipped.extend(Some(path).filter(|_| self.skipped.len() < FILES_MAX)),
+        }
+    }
+
+    fn note(&mut self, path: &[u8], result: io::Result<()>) {
+        if let Some(error) = result.err().filter(|error| !is_absent(error)) {
+            self.failure
+                .get_or_insert(format!("{:?}: {error}", Path::new(".").join(OsStr::from_bytes(path))));
+        }
     }
 }
 
@@ -327,6 +402,15 @@ impl Partial {
             hash.update(&chunk);
             self.file.write_all(&chunk)?;
             bytes += length(&chunk);
+            if bytes.is_multiple_of(WRITE_BACK_BYTES) {
+                // Linux then begins to write, so the sync at the end has little left to wait for.
+                let _ = fadvise(
+                    &self.file,
+                    bytes - WRITE_BACK_BYTES,
+                    WRITE_BACK_BYTES.try_into().ok(),
+                    Advice::DontNeed,
+                );
+            }
         }
         self.describe(content.mode, content.modified_unix_ms)?;
         Ok(hash.finalize() == content.hash)
@@ -347,7 +431,9 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        let _ = unlinkat(&self.directory, &self.name, AtFlags::empty());
+        if !self.is_installed.get() {
+            let _ = unlinkat(&self.directory, &self.name, AtFlags::empty());
+        }
     }
 }
 

@@ -46,6 +46,7 @@ pub fn run() -> io::Result<()> {
 impl Companion for Shared {
     const NAME: &'static str = "forwarder";
     const PORT_OFFSET: u16 = 1;
+    const WINDOW_BYTES: u32 = stead_proto::features::forwarding::limits::WINDOW_BYTES;
     type Table = Table;
     type Activity = Activity;
 

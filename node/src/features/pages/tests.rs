@@ -50,6 +50,7 @@ fn site(port: u16) -> Site {
         holding: HoldingText::default(),
         forward: None,
         aliases: Vec::new(),
+        lease_mode: Default::default(),
     };
     Site {
         endpoints: [("www".parse().unwrap(), endpoint)].into(),

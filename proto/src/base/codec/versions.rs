@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 14;
+const NEWEST: u8 = 15;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -311,6 +311,11 @@ pub const ADDED: &[Added] = &[
     Added { version: 13, to: "Installation", name: "Bridged" },
     Added { version: 13, to: "RelayRoute", name: "network" },
     Added { version: 14, to: "FilesKind", name: "Redis" },
+    Added { version: 15, to: "EndpointSpec", name: "lease_mode" },
+    Added { version: 15, to: "Message::Ask", name: "length" },
+    Added { version: 15, to: "Message::Answer", name: "length" },
+    Added { version: 15, to: "EndpointStatus", name: "lease_ms" },
+    Added { version: 15, to: "Status", name: "votes_in_ms" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

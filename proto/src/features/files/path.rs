@@ -1,7 +1,7 @@
 //! The name of a file within a directory that is copied.
 
 use alloc::{format, string::String, vec::Vec};
-use core::fmt;
+use core::{borrow::Borrow, fmt};
 use serde::{Deserialize, Serialize};
 
 /// Names that begin so belong to stead, and are not copied.
@@ -29,6 +29,12 @@ impl TryFrom<Vec<u8>> for FilePath {
         };
         let is_path = bytes.len() <= PATH_BYTES_MAX && bytes.split(|byte| *byte == b'/').all(is_part);
         is_path.then_some(Self(bytes)).ok_or("not a path within a directory")
+    }
+}
+
+impl Borrow<[u8]> for FilePath {
+    fn borrow(&self) -> &[u8] {
+        &self.0
     }
 }
 

@@ -57,7 +57,7 @@ impl Leases {
         self.serving.get(name).filter(|serving| serving.until > now).and(self.opened.get(name).copied())
     }
 
-    pub(super) const fn records(&self) -> &Records {
+    pub(crate) const fn records(&self) -> &Records {
         &self.records
     }
 
@@ -222,6 +222,7 @@ impl Mesh {
             heard: self.heard_a_voter(),
             address,
             free_at: self.free_at(name, address),
+            length: self.lease_length(now, name),
         })
     }
 
@@ -242,6 +243,7 @@ impl Mesh {
         };
         let epochs_before = epochs(lease);
         act(lease, &view, &mut outputs);
+        self.delays.record(now, lease.take_delay());
         if epochs_before != epochs(lease) {
             self.forwarding.expedite();
         }
@@ -532,6 +534,7 @@ impl Mesh {
                 heard,
                 address,
                 free_at,
+                length: None,
             };
             lease.confirmation(now, &view)
         });

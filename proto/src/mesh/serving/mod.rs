@@ -3,6 +3,7 @@
 pub(super) mod address_conflicts;
 pub(super) mod forwarding;
 pub(super) mod handover;
+pub(super) mod lease_length;
 pub(super) mod leases;
 pub(super) mod records;
 pub(super) mod rollback_check;

@@ -25,16 +25,17 @@ impl Records {
     /// Resumes from the records of the previous agent of this boot, or starts with empty ones.
     ///
     /// `durable_index` is the last log index in the store. `newborn` means that this start created the store,
-    /// and with it the node's ID, so no promise can have been lost.
+    /// and with it the node's ID, so no promise can have been lost. Otherwise one may have been given up to
+    /// `forgotten_at`: see [`crate::lease::Boot::last_forgotten_promise`].
     #[must_use]
     pub fn resume(
         found: Option<Self>,
         boot_id: BootId,
         durable_index: u64,
         newborn: bool,
-        now: Instant,
+        forgotten_at: Instant,
     ) -> Self {
-        let silent_until = if newborn { now } else { now.after(OUTLIVED) };
+        let silent_until = if newborn { forgotten_at } else { forgotten_at.after(OUTLIVED) };
         found.filter(|records| records.boot_id == boot_id).unwrap_or_else(|| Self {
             boot_id,
             floor: durable_index,
@@ -46,6 +47,11 @@ impl Records {
     #[must_use]
     pub const fn boot_id(&self) -> BootId {
         self.boot_id
+    }
+
+    /// Until when this node gives no promise.
+    pub(crate) const fn silent_until(&self) -> Instant {
+        Instant::from_ns(self.silent_until_ns)
     }
 
     /// The record of one endpoint, or its initial value.

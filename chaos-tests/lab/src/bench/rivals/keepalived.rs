@@ -101,6 +101,12 @@ impl Keepalived {
         Ok(FaultResult { outage: longest.max().unwrap_or_default(), both: both_answered(&capture, master) })
     }
 
+    /// The process of each server that speaks VRRP.
+    pub fn pids(&self) -> anyhow::Result<Vec<u32>> {
+        let file = |server: u8| self.directory.join(server.to_string()).join("vrrp.pid");
+        (0..SERVERS).map(|server| Ok(std::fs::read_to_string(file(server))?.trim().parse()?)).collect()
+    }
+
     fn start(&mut self, server: u8) -> anyhow::Result<()> {
         let home = self.directory.join(server.to_string());
         std::fs::create_dir_all(&home)?;

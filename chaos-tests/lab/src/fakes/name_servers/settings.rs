@@ -33,7 +33,8 @@ impl Settings {
                 let notify: String = secondaries.iter().map(|at| format!("{at}; ")).collect();
                 let zone = format!(
                     "key \"stead\" {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\nzone \"{ZONE}\" {{ type primary; file \"{}\"; \
-                     allow-transfer {{ any; }}; notify explicit; also-notify {{ {notify}}}; update-policy {{ grant stead name {HOST}. A \
+                     allow-transfer {{ any; }}; notify explicit; also-notify {{ {notify}}}; update-policy {{ grant stead subdomain shops.{ZONE}. A AAAA TXT; \
+                     grant stead name {HOST}. A \
                      AAAA; grant stead name {MARK_LABEL}.{HOST}. TXT; grant stead name {CHALLENGE_LABEL}.{ZONE}. TXT; }}; }};\n",
                     file.display()
                 );

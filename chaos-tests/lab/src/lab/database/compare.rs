@@ -14,7 +14,7 @@ use super::{APPLICATION, DatabaseLab};
 /// Longer than repmgr's default.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(150);
 const BENCH_SECONDS: u32 = 10;
-const DIRECT: &str = "host=127.0.0.1 port=5432 user=shop password=secret dbname=postgres";
+pub const DIRECT: &str = "host=127.0.0.1 port=5432 user=shop password=secret dbname=postgres";
 const RIVAL: &str = "host=127.0.0.1 port=5440 user=postgres dbname=postgres";
 
 /// Each server runs this with its number in `$N`, and the addresses in `$A0` to `$A2`. c has only etcd.
@@ -209,15 +209,23 @@ fn takeover(lab: &mut DatabaseLab, [primary, copy]: [usize; 2], conninfo: &str) 
 
 /// Two cells: inserts a second, each in its own transaction.
 fn commits(lab: &mut DatabaseLab, server: usize, conninfo: &str) -> anyhow::Result<String> {
-    let mut rate = |clients: u8| {
-        let pgbench =
-            format!("pgbench --no-vacuum --file - --time {BENCH_SECONDS} --client {clients} '{conninfo}'");
-        let printed =
-            lab.server(server)?.shell(&format!("echo 'insert into entries values (0, 0)' | {pgbench}"))?;
-        let rate = printed.split_once("tps = ").and_then(|(_, rest)| rest.split_once('.'));
-        rate.map(|(whole, _)| whole.to_owned()).context(printed.clone())
-    };
-    Ok(format!("{} | {}", rate(1)?, rate(8)?))
+    let mut rate = |clients| commits_per_second(lab, server, conninfo, clients, BENCH_SECONDS);
+    Ok(format!("{:.0} | {:.0}", rate(1)?, rate(8)?))
+}
+
+/// Of single inserts by so many clients on one server.
+pub fn commits_per_second(
+    lab: &mut DatabaseLab,
+    server: usize,
+    conninfo: &str,
+    clients: u32,
+    seconds: u32,
+) -> anyhow::Result<f64> {
+    let pgbench = format!("pgbench --no-vacuum --file - --time {seconds} --client {clients} '{conninfo}'");
+    let printed =
+        lab.server(server)?.shell(&format!("echo 'insert into entries values (0, 0)' | {pgbench}"))?;
+    let rate = printed.split_once("tps = ").and_then(|(_, rest)| rest.split_once(' '));
+    rate.and_then(|(rate, _)| rate.parse().ok()).context(printed)
 }
 
 /// Four cells: the number, the median, the 99th percentile and the longest.

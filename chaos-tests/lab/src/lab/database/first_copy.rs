@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use stead_deploy::lab::Family;
-use stead_deploy::lab::impairment::Impairment;
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::id::Name;
@@ -12,7 +11,9 @@ use stead_proto::id::Name;
 use super::DatabaseLab;
 
 /// On each server's disk.
-const ROOT: &str = "/run/database";
+pub const ROOT: &str = "/run/database";
+/// The default of site.toml.
+pub const EVERY_MS: u32 = 5_000;
 const FILES_PER_DIRECTORY: u32 = 100;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Starts an sshd that accepts one key, and prints that key.
@@ -43,17 +44,7 @@ impl Uploads {
 
     /// Adds it to the site.
     pub fn share(self, lab: &mut DatabaseLab) -> anyhow::Result<()> {
-        let (name, on): (Name, _) = (self.name.parse()?, vec!["a".parse()?, "b".parse()?]);
-        let spec = FilesSpec {
-            intake: Intake::default(),
-            on,
-            path: self.path(),
-            every_ms: 1_000,
-            kind: FilesKind::Directory,
-        };
-        lab.until("the site has the directory", |lab| {
-            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
-        })
+        lab.share(self.name, &self.path(), FilesKind::Directory, EVERY_MS)
     }
 
     /// What b reports about it.
@@ -81,9 +72,7 @@ impl Uploads {
             std::thread::sleep(LOOK_EVERY);
         };
         ensure!(files < self.files || self.checksum(lab, 0)? == self.checksum(lab, 1)?, "the copy differs");
-        lab.until("the site has no directory", |lab| {
-            lab.mesh.change_site(|site| site.files.clear()).map(Some)
-        })?;
+        lab.share_nothing()?;
         Ok((took, files))
     }
 
@@ -99,16 +88,25 @@ impl Uploads {
         Ok(begun.elapsed())
     }
 
-    fn path(self) -> String {
+    #[must_use]
+    pub fn path(self) -> String {
         format!("{ROOT}/{}", self.name)
     }
 }
 
 impl DatabaseLab {
-    /// Delays all frames to and from a.
-    pub fn set_round_trip(&mut self, round_trip: Duration) -> anyhow::Result<()> {
-        let (place, delay) = (self.mesh.player(0)?.place, round_trip / 2);
-        Ok(self.mesh.lab.set_impairment(place, Impairment { delay, ..Impairment::default() }, || 0)?)
+    /// Adds a directory or a database on a and b to the site.
+    pub fn share(&mut self, name: &str, path: &str, kind: FilesKind, every_ms: u32) -> anyhow::Result<()> {
+        let (name, on): (Name, _) = (name.parse()?, vec!["a".parse()?, "b".parse()?]);
+        let spec = FilesSpec { intake: Intake::default(), on, path: path.into(), every_ms, kind };
+        self.until("the site has the files", |lab| {
+            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
+        })
+    }
+
+    /// Removes them all from the site.
+    pub fn share_nothing(&mut self) -> anyhow::Result<()> {
+        self.until("the site has no files", |lab| lab.mesh.change_site(|site| site.files.clear()).map(Some))
     }
 
     /// Lets root on b log in to a, for [`Uploads::copy_by_rsync`].

@@ -198,6 +198,18 @@ impl Server {
     }
 
     pub fn signal(&self, part: Part, signal: Signal) {
+        self.pids(part).into_iter().for_each(|pid| send(pid, signal));
+    }
+
+    /// Where the host finds what this server has in `/run/database`. Needs [`Disks::Shared`].
+    #[must_use]
+    pub fn disk(&self) -> &Path {
+        &self.disk
+    }
+
+    /// As the host numbers them.
+    #[must_use]
+    pub fn pids(&self, part: Part) -> Vec<u32> {
         let mut all = Vec::from_iter(self.init());
         let mut visited = 0;
         while let Some(pid) = all.get(visited).copied() {
@@ -220,7 +232,7 @@ impl Server {
             }
         };
         let count = if part == Part::Backend { 1 } else { usize::MAX };
-        all.into_iter().skip(1).filter(is_part).take(count).for_each(|pid| send(pid, signal));
+        all.into_iter().skip(1).filter(is_part).take(count).collect()
     }
 
     /// Runs a script as the database's user, and returns its output.

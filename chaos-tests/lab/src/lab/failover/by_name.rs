@@ -14,11 +14,12 @@ use stead_node::dns::NameServers;
 use stead_proto::dns;
 use stead_proto::order::Act;
 use stead_proto::site::Driver;
+use stead_proto::site::aliases::Alias;
 use stead_proto::site::tokens::Tokens;
 
 use super::{TIMEOUT, launch_with_spare_host, redirect};
 use crate::flood::scene::all_joined;
-use crate::name_servers::{HOST, Kind, NameServer, access};
+use crate::name_servers::{HOST, Kind, NameServer, ZONE, access};
 
 /// A closed port refuses at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
@@ -31,6 +32,8 @@ pub struct NamedMesh {
     _server: NameServer,
     authorities: NameServers,
     records: dns::Dns,
+    /// Of the endpoint.
+    names: Vec<String>,
 }
 
 impl NamedMesh {
@@ -51,9 +54,21 @@ impl NamedMesh {
             (spec.host, spec.address) = (Some(HOST.into()), dns::placeholder_address(HOST));
             spec.driver = Driver::Dns(records.clone());
         })?;
-        let mut mesh = Self { stage, _server: server, authorities, records };
+        let mut mesh = Self { stage, _server: server, authorities, records, names: vec![HOST.into()] };
         mesh.until_it_leads_to_the_holder()?;
         Ok(mesh)
+    }
+
+    /// Gives the endpoint so many more names, which only BIND accepts. From now on, all of them must point to the holder.
+    ///
+    /// # Errors
+    /// If the change is refused.
+    pub fn add_aliases(&mut self, count: u8) -> anyhow::Result<()> {
+        let hosts = Vec::from_iter((0..count).map(|number| format!("n{number}.shops.{ZONE}")));
+        let alias = |host: &String| Alias { host: host.clone(), dns: Some(self.records.clone()) };
+        redirect(&mut self.stage, |spec| spec.aliases.extend(hosts.iter().map(alias)))?;
+        self.names.extend(hosts);
+        Ok(())
     }
 
     /// Makes the record of the name the tiebreaker of this mesh of two.
@@ -126,8 +141,16 @@ impl NamedMesh {
     fn points_to(&self, node: usize) -> anyhow::Result<bool> {
         let wanted: BTreeSet<IpAddr> = [self.home(node)?].into();
         let visitor = self.stage.lab.namespace(LabHost::Visitor)?;
-        let behind = visitor.run(|| self.authorities.behind(HOST, &wanted))?;
-        Ok(behind.map_err(|why| anyhow!(why))?.is_empty())
+        for name in &self.names {
+            if !visitor
+                .run(|| self.authorities.behind(name, &wanted))?
+                .map_err(|why| anyhow!(why))?
+                .is_empty()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// A node's own address.

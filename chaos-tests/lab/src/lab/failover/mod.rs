@@ -16,6 +16,8 @@ pub use figures::{Figures, Row};
 pub use harness::{Evidence, FailoverLab, Run};
 pub use scenario::{Goal, Scenario};
 
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec};
@@ -38,6 +40,20 @@ pub fn launch_with_spare_host(cast: &LabMeshSpec, routed: bool) -> anyhow::Resul
     stage.until_served()?;
     stage.until("all nodes have joined", TIMEOUT, all_joined)?;
     Ok(stage)
+}
+
+/// From its next start on, the agent of a server finds another boot ID. That boot began with this machine's.
+pub fn give_boot_id(mesh: &mut LabMesh, server: usize, program: &Path, id: u32) -> anyhow::Result<()> {
+    let [file, script] = ["boot_id", "boot"].map(|name| mesh.directory.join(format!("{name}.{id}")));
+    std::fs::write(&file, format!("{id}\n"))?;
+    let inner =
+        format!("mount --bind {} /proc/sys/kernel/random/boot_id; exec \"$0\" \"$@\"", file.display());
+    std::fs::write(
+        &script,
+        format!("#!/bin/sh\nexec unshare --mount sh -ec '{inner}' {} \"$@\"\n", program.display()),
+    )?;
+    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
+    mesh.replace_program(server, &script)
 }
 
 /// Changes every endpoint by operator command.

@@ -5,7 +5,7 @@ use crate::lease_search::host::{Agent, Clock, boot_id, draw_rate};
 use std::collections::VecDeque;
 use stead_proto::config::Confirmation;
 use stead_proto::lease::tiebreaker::Tiebreaker;
-use stead_proto::lease::{Lease, Output, View};
+use stead_proto::lease::{Boot, Lease, Length, Output, View};
 use stead_proto::time::Instant;
 
 impl World {
@@ -38,6 +38,12 @@ impl World {
             return Ok(());
         };
         let Some(config) = self.configs.get(entry.config) else { return Ok(()) };
+        if let Some((lengths_ms, changes_ppm)) = self.mix.lengths
+            && self.calm_since.is_none()
+            && self.rng.chance(changes_ppm)
+        {
+            it.lease_ms = lengths_ms.get(self.rng.place(lengths_ms.len() + 1)).copied();
+        }
         let said: Vec<Confirmation> =
             if config.pair == Some(it.id) { it.reports.values().copied().collect() } else { Vec::new() };
         let view = View {
@@ -50,6 +56,7 @@ impl World {
             heard: it.heard,
             address: WWW,
             free_at: Instant::ZERO,
+            length: it.lease_ms.map(|lease_ms| Length { lease_ms, slack_ms: it.slack_ms }),
         };
         let mut out = Vec::new();
         call(&mut it.lease, it.clock.local(self.now), &view, &mut out);
@@ -157,8 +164,16 @@ impl World {
             it.record = None;
             it.boot = it.boot.wrapping_add(1);
             it.clock = Clock { rate, since: self.now, base };
+            it.booted = Instant::from_ns(base);
             it.reports.clear();
             it.heard = Instant::ZERO;
+        }
+        self.kill(host);
+    }
+
+    pub(super) fn wipe(&mut self, host: usize) {
+        if let Some(it) = self.hosts.get_mut(host) {
+            it.record = None;
         }
         self.kill(host);
     }
@@ -174,8 +189,13 @@ impl World {
         let durable = it.applied_max.saturating_add(ahead).min(upto);
         let durable = self.log.get(durable.saturating_sub(1)).map_or(0, |entry| entry.index) + beyond;
         it.applied = it.applied.saturating_sub(back).max(1);
-        let local = it.clock.local(self.now);
-        it.lease = Lease::start_under(self.rules, boot_id(it.boot), it.record.as_ref(), durable, local);
+        let (boot, mut since) = (Boot { id: boot_id(it.boot), began: it.booted }, it.clock.local(self.now));
+        let before = boot_id(std::mem::replace(&mut it.stored_boot, it.boot));
+        if it.record.is_none() {
+            since = boot.last_forgotten_promise(self.rules, Some(before), since);
+            self.oracle.close(host, self.now);
+        }
+        it.lease = Lease::start_under(self.rules, boot.id, it.record.as_ref(), durable, since);
         it.tiebreaker = Tiebreaker::new(self.rules, it.id, life);
         it.agent = Agent::Up;
         let applied = it.applied;

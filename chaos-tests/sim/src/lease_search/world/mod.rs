@@ -369,8 +369,18 @@ impl World {
         let (me, readiness) = (it.id, it.readiness);
         let (pair_confirmed, heard) = (false, Instant::ZERO);
         let (plan, address, free_at) = (None, WWW, Instant::ZERO);
-        let view =
-            View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
+        let view = View {
+            me,
+            config,
+            plan,
+            readiness,
+            pair_confirmed,
+            third_vote: None,
+            heard,
+            address,
+            free_at,
+            length: None,
+        };
         Some(it.lease.confirmation(it.clock.local(self.now), &view))
     }
 
@@ -384,6 +394,7 @@ impl World {
             Fault::Heal => self.cuts.clear(),
             Fault::Restart => self.kill(host),
             Fault::Reboot => self.reboot(host),
+            Fault::Wipe => self.wipe(host),
             Fault::Pause => {
                 if self.hosts.get(host).is_some_and(|found| found.agent == Agent::Up) {
                     self.pause(host, VecDeque::new());
@@ -440,7 +451,7 @@ impl World {
         let upto = self.log.len();
         for host in 0..self.hosts.len() {
             let Some(it) = self.hosts.get_mut(host) else { continue };
-            (it.readiness, it.demand) = (Readiness::Ready, None);
+            (it.readiness, it.demand, it.lease_ms) = (Readiness::Ready, None, None);
             let life = it.life;
             self.after(MS, Event::Apply { host, upto });
             self.resume(host, life)?;
@@ -518,6 +529,9 @@ fn new_host(id: NodeId, rules: Rules, mix: &Mix, rng: &mut Rng) -> Host {
         clock,
         slack_ms,
         boot: 0,
+        booted: Instant::ZERO,
+        stored_boot: 0,
+        lease_ms: None,
         record: Some(record),
         lease: Lease::start_under(rules, boot_id(0), Some(&record), 0, clock.local(0)),
         tiebreaker: Tiebreaker::new(rules, id, 0),

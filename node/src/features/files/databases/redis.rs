@@ -17,6 +17,7 @@ use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
 use crate::features::files::tree::Tree;
+use crate::features::files::watcher::Watcher;
 use crate::features::jobs;
 
 pub(super) const NAME: &str = "redis";
@@ -110,7 +111,7 @@ impl Redis {
     }
 
     fn list(&self) -> io::Result<Vec<(FilePath, Stamp)>> {
-        let mut walk = self.tree.walk();
+        let mut walk = self.tree.walk(None, &mut Watcher::default());
         walk.files.retain(|(path, _)| Part::of(path).is_some());
         walk.files.sort_by_key(|(path, _)| (Part::of(path), path.clone()));
         let too_many =
@@ -160,7 +161,7 @@ impl Redis {
                 let mut partial = self.tree.begin()?;
                 io::copy(content, &mut partial.file)?;
                 partial.seal(MODE, clock::unix_ms())?;
-                self.tree.install(&partial.staged, path)
+                self.tree.install(&partial.staged, path).map(drop)
             })?;
         }
         let mut others = self.list()?.into_iter().filter(|(path, _)| !paths.contains(path));

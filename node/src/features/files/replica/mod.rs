@@ -3,16 +3,17 @@
 //! **Invariant.** A file is replaced or deleted only right after it was compared with the index, and only once its
 //! old content is in the trash or beside it. One thread changes a replica; any may read it.
 
+mod scan;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Metadata};
-use std::io::{self, Read as _, SeekFrom};
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Instant;
 
-use sha2::{Digest as _, Sha256};
-use stead_proto::features::files::brake::Losses;
 use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::undo::{Deed, Undo};
 use stead_proto::features::files::{Content, Entry, FilePath, Merge};
@@ -22,17 +23,14 @@ use stead_proto::limits::FILES_MAX;
 use super::batch::Batch;
 use super::index::{Index, Known};
 use super::intake::Receiver;
-use super::messages::{Answer, BATCH_FILES_MAX, CHUNK_BYTES, Cursor, Question};
+use super::messages::{Answer, CHUNK_BYTES, Cursor, FILES_PER_READ_MAX, Question};
 use super::trash::{Trash, make_directory};
-use super::tree::{Staged, Tree, Unusable, length, modified_unix_ms};
+use super::tree::{Staged, Tree, Unusable, length};
+use super::watcher::Watcher;
 use crate::base::clock;
-use crate::base::disk::{Stamp, ensure_room, explain};
-
-/// A copy of a database that is in use would be torn, and replacing one would corrupt it.
-const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
-const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
-/// A file that a new index finds, and that is older than this, counts as changed at its own time.
-const OLD_AFTER_MS: u64 = 60_000;
+use crate::base::disk::{Stamp, ensure_room};
+pub(super) use scan::{Braking, Scan};
+use scan::{Lost, may_belong_to_database};
 
 pub(super) struct Replica {
     me: NodeId,
@@ -41,6 +39,9 @@ pub(super) struct Replica {
     home: PathBuf,
     pub(super) receiver: Receiver,
     inner: RwLock<Inner>,
+    watcher: Mutex<Watcher>,
+    /// Whether a peer has said that it has new changes.
+    is_hurried: AtomicBool,
 }
 
 #[derive(Default)]
@@ -53,35 +54,15 @@ struct Inner {
     /// The directory, and when its last scan began. `None` while it is not usable.
     scanned: Option<(Arc<Tree>, Instant)>,
     /// The files that are gone or were replaced by older ones, and that the index still has as they were.
-    lost: BTreeMap<FilePath, Option<Stamp>>,
+    lost: Lost,
+    /// When a scan last looked at everything.
+    all_scanned_at: Option<Instant>,
+    /// The paths that are not copied.
+    skipped: BTreeSet<Vec<u8>>,
+    /// The stamps with which files have arrived, until a scan has confirmed them.
+    installed: BTreeMap<FilePath, Stamp>,
     /// The index has files of a batch whose names a power cut could undo.
     is_unsynced: bool,
-}
-
-/// How a scan treats a mass deletion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Braking {
-    Off,
-    On,
-    /// The last scan has held one.
-    Holding,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Scan {
-    pub(super) skipped: u32,
-    /// The first file that cannot be read.
-    pub(super) failure: Option<String>,
-    /// The time that it takes even if nothing has changed.
-    pub(super) cost: Duration,
-    pub(super) is_held: bool,
-}
-
-/// What is at a path.
-enum Found {
-    Nothing,
-    Database,
-    File(Content, Option<Stamp>),
 }
 
 impl Replica {
@@ -93,6 +74,8 @@ impl Replica {
             receiver: Receiver::new(intake, &home),
             home,
             inner: Inner { index, run: crate::base::random::number(), ..Inner::default() }.into(),
+            watcher: Mutex::default(),
+            is_hurried: AtomicBool::new(false),
         }
     }
 
@@ -125,19 +108,14 @@ impl Replica {
         Ok(self.inner().scanned.clone().ok_or(io::ErrorKind::NotFound)?.0)
     }
 
-    /// Brings the index up to date. The error completes a sentence that begins with the directory's path.
-    pub(super) fn scan(&self, braking: Braking) -> Result<Scan, Unusable> {
-        let begun = Instant::now();
-        let scanned = Tree::open(&self.path, self.receiver.rules)
-            .and_then(|tree| Ok((self.scan_tree(&tree, braking)?, tree)));
-        let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
-        self.inner_mut().scanned = Some((tree.into(), begun));
-        Ok(scan)
-    }
-
     /// Changes whenever the peers' changes have to be taken again from the start.
     pub(super) fn run(&self) -> u64 {
         self.inner().run
+    }
+
+    /// Whether a peer has had new changes since the last call.
+    pub(super) fn take_hurry(&self) -> bool {
+        self.is_hurried.swap(false, Ordering::Relaxed)
     }
 
     pub(super) fn answer(&self, question: &Question) -> Answer {
@@ -163,11 +141,14 @@ impl Replica {
                     left_bytes -= length(&data);
                     data.into()
                 };
-                Answer::Files(files.iter().take(BATCH_FILES_MAX).map(read).collect())
+                let all = tree.as_owner(|| Ok(files.iter().take(FILES_PER_READ_MAX).map(read).collect()));
+                all.map_or(Answer::Unready, Answer::Files)
             }
-            Question::Version | Question::Hurry | Question::Snapshot | Question::Blocks { .. } => {
-                Answer::Unready
+            Question::Hurry => {
+                self.is_hurried.store(true, Ordering::Relaxed);
+                Answer::Data(Vec::new())
             }
+            Question::Version | Question::Snapshot | Question::Blocks { .. } => Answer::Unready,
         }
     }
 
@@ -208,6 +189,9 @@ impl Replica {
         // Invented deletions must not leave no room for names.
         if self.known(path).is_none() && self.inner().index.files.len() >= 2 * FILES_MAX {
             self.inner_mut().index.forget_deletions(FILES_MAX / 2);
+        }
+        if self.known(path).is_none() && self.take_new(from, path, entry, batch)? {
+            return Ok(true);
         }
         // A look at the file would pass on a deletion that no scan has judged.
         if self
@@ -256,10 +240,29 @@ impl Replica {
         }
         if let Some(staged) = fetched.flatten() {
             self.inner_mut().is_unsynced |= staged.is_in_batch();
-            tree.install(&staged, path)?;
+            let stamp = tree.install(&staged, path)?;
+            self.inner_mut().installed.extend(stamp.map(|stamp| (path.clone(), stamp)));
         }
         self.inner_mut().files += usize::from(old.is_none() || beside.is_some());
         self.inner_mut().index.put(path, next.clone(), None);
+        self.receiver.record(admitted).map(|()| true)
+    }
+
+    /// The short way for a file of a batch that the index lacks. The kernel checks that nothing is replaced. Returns whether it has worked.
+    fn take_new(&self, from: NodeId, path: &FilePath, entry: &Entry, batch: &Batch) -> io::Result<bool> {
+        let Merge::Take(next) = entry.merge(None, clock::unix_ms()) else { return Ok(false) };
+        let is_plain = self.inner().files < FILES_MAX && !may_belong_to_database(path);
+        let Some(staged) =
+            self.arriving(&next).and_then(|content| batch.get(path, &content)).filter(|_| is_plain)
+        else {
+            return Ok(false);
+        };
+        let admitted = self.receiver.admit(from, &self.path, path, [None, next.content])?;
+        let Ok(stamp) = self.tree()?.install_new(staged, path) else { return Ok(false) };
+        let inner = &mut *self.inner_mut();
+        (inner.is_unsynced, inner.files) = (true, inner.files + 1);
+        inner.installed.extend(stamp.map(|stamp| (path.clone(), stamp)));
+        inner.index.put(path, next, None);
         self.receiver.record(admitted).map(|()| true)
     }
 
@@ -321,134 +324,14 @@ impl Replica {
         ensure_room(&partial.file, found.len())?;
         io::copy(&mut kept, &mut partial.file)?;
         partial.seal(mode_of(&found), clock::unix_ms())?;
-        tree.install(&partial.staged, path)
-    }
-
-    fn scan_tree(&self, tree: &Tree, braking: Braking) -> Result<Scan, Unusable> {
-        let (begun, walk) = (Instant::now(), tree.walk());
-        if walk.files.len() > FILES_MAX {
-            return Err(Unusable::TooManyFiles);
-        }
-        // This is a new directory, or one that was emptied as a whole.
-        if tree.marker() != Some(self.inner().index.id) {
-            let (index, run) = (
-                Index { id: crate::base::random::number(), ..Index::default() },
-                crate::base::random::number(),
-            );
-            self.receiver
-                .begin_filling()
-                .and_then(|()| tree.mark(index.id))
-                .map_err(Unusable::after_write)?;
-            *self.inner_mut() = Inner { index, run, ..Inner::default() };
-        }
-        self.inner_mut().files = walk.files.len();
-        let is_new = self.inner().index.sequence == 0;
-        let mut scan = Scan { skipped: walk.skipped, failure: walk.failure, ..Scan::default() };
-        let (doubtful, mut lost) = self.doubtful(&walk.files, braking);
-        scan.cost = begun.elapsed();
-        for path in doubtful {
-            let known = self.known(&path);
-            let before = known.as_ref().and_then(|known| known.entry.content);
-            match look(tree, &path, known.as_ref()) {
-                Ok(Found::Database) => scan.skipped = scan.skipped.saturating_add(1),
-                Ok(Found::Nothing) if before.is_some() => drop(lost.insert(path, None)),
-                Ok(Found::File(now, stamp)) if before.is_some_and(|before| is_reverted(&before, &now)) => {
-                    lost.insert(path, stamp);
-                }
-                // Otherwise the files of an old image would win every conflict.
-                Ok(Found::File(now, stamp))
-                    if is_new && now.modified_unix_ms.saturating_add(OLD_AFTER_MS) < clock::unix_ms() =>
-                {
-                    self.record(&path, Some(now), stamp, now.modified_unix_ms);
-                }
-                Ok(Found::File(now, stamp)) => self.record(&path, Some(now), stamp, clock::unix_ms()),
-                Ok(Found::Nothing) => {}
-                Err(error) => scan.failure = scan.failure.or(Some(format!("{path}: {}", explain(&error)))),
-            }
-        }
-        let losses = self.judge(&lost, braking);
-        if losses == Losses::PassOn {
-            let is_confirmed =
-                |path: &FilePath| braking == Braking::Off || self.inner().lost.contains_key(path);
-            for (path, _) in Vec::from_iter(lost.extract_if(.., |path, _| is_confirmed(path))) {
-                if let Err(error) = self.refresh(tree, &path) {
-                    scan.failure = scan.failure.or(Some(format!("{path}: {}", explain(&error))));
-                }
-            }
-        }
-        (self.inner_mut().lost, scan.is_held) = (lost, losses == Losses::Hold);
-        Ok(scan)
-    }
-
-    /// The files that may have changed, and those that are as lost as at the last scan.
-    fn doubtful(
-        &self,
-        files: &[(FilePath, Stamp)],
-        braking: Braking,
-    ) -> (Vec<FilePath>, BTreeMap<FilePath, Option<Stamp>>) {
-        let Inner { index, lost, .. } = &*self.inner();
-        let listed = BTreeMap::from_iter(files.iter().map(|(path, stamp)| (path, *stamp)));
-        let mut still_lost = lost.clone();
-        still_lost.retain(|path, stamp| braking == Braking::Holding && *stamp == listed.get(path).copied());
-        let missing = index
-            .files
-            .iter()
-            .filter(|(path, known)| known.entry.content.is_some() && !listed.contains_key(path));
-        let changed = files
-            .iter()
-            .filter(|(path, stamp)| index.files.get(path).is_none_or(|known| known.stamp != Some(*stamp)));
-        let all = missing.map(|(path, _)| path).chain(changed.map(|(path, _)| path));
-        (all.filter(|path| !still_lost.contains_key(path)).cloned().collect(), still_lost)
-    }
-
-    /// A file that was moved is not lost.
-    fn judge(&self, lost: &BTreeMap<FilePath, Option<Stamp>>, braking: Braking) -> Losses {
-        if braking == Braking::Off || lost.is_empty() {
-            return Losses::PassOn;
-        }
-        let inner = self.inner();
-        let hashes =
-            || inner.index.files.iter().filter_map(|(path, known)| Some((path, known.entry.content?.hash)));
-        let present =
-            BTreeSet::from_iter(hashes().filter(|(path, _)| !lost.contains_key(path)).map(|(_, hash)| hash));
-        let count = |paths: &BTreeMap<_, _>| {
-            hashes().filter(|(path, hash)| paths.contains_key(*path) && !present.contains(hash)).count()
-        };
-        let [lost, lost_before, files] = [count(lost), count(&inner.lost), hashes().count()]
-            .map(|number| number.try_into().unwrap_or(u64::MAX));
-        Losses::judge(lost, lost_before, files, braking == Braking::Holding)
-    }
-
-    /// Brings one entry up to date. Returns `false` for a file that must be left alone.
-    fn refresh(&self, tree: &Tree, path: &FilePath) -> io::Result<bool> {
-        match look(tree, path, self.known(path).as_ref())? {
-            Found::Database => return Ok(false),
-            Found::Nothing => self.record(path, None, None, clock::unix_ms()),
-            Found::File(content, stamp) => self.record(path, Some(content), stamp, clock::unix_ms()),
-        }
-        Ok(true)
-    }
-
-    fn record(&self, path: &FilePath, content: Option<Content>, stamp: Option<Stamp>, unix_ms: u64) {
-        let Inner { index, lost, .. } = &mut *self.inner_mut();
-        lost.remove(path);
-        let before = index.files.get(path).map(|known| &known.entry);
-        // The bits that a file has lost on its arrival are no change.
-        let sent = before.and_then(|entry| entry.content).filter(|sent| {
-            content
-                .is_some_and(|now| now.hash == sent.hash && now.mode == self.receiver.rules.mode(sent.mode))
-        });
-        match Entry::changed(before, sent.or(content), self.me, unix_ms) {
-            Some(entry) => index.put(path, entry, stamp),
-            None => index.files.get_mut(path).into_iter().for_each(|known| known.stamp = stamp),
-        }
+        tree.install(&partial.staged, path).map(drop)
     }
 
     /// Empty if the file is gone, or peers were not told of it.
     fn read_for_peer(&self, tree: &Tree, path: &FilePath, offset: u64, bytes_max: u64) -> Vec<u8> {
         let is_listed = self.inner().index.hash_of(path).is_some();
         let file = tree.read(path).ok().flatten().filter(|_| is_listed);
-        file.and_then(|file| read_chunk(file, offset, bytes_max).ok()).unwrap_or_default()
+        file.and_then(|file| read_chunk(&file, offset, bytes_max).ok()).unwrap_or_default()
     }
 
     /// The content of a peer's entry, with the mode that it gets here.
@@ -464,6 +347,10 @@ impl Replica {
         &self.receiver.trash
     }
 
+    fn watcher(&self) -> MutexGuard<'_, Watcher> {
+        self.watcher.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn inner(&self) -> RwLockReadGuard<'_, Inner> {
         self.inner.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -471,52 +358,6 @@ impl Replica {
     fn inner_mut(&self) -> RwLockWriteGuard<'_, Inner> {
         self.inner.write().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn look(tree: &Tree, path: &FilePath, known: Option<&Known>) -> io::Result<Found> {
-    if SQLITE_ENDINGS.iter().any(|ending| path.as_bytes().ends_with(ending)) && has_database(tree, path)? {
-        return Ok(Found::Database);
-    }
-    let Some(mut file) = tree.read(path)? else { return Ok(Found::Nothing) };
-    let found = file.metadata()?;
-    let stamp = Some(Stamp::of(&found)).filter(|stamp| stamp.is_settled(clock::unix_ms()));
-    if let Some(content) =
-        known.filter(|known| stamp.is_some() && known.stamp == stamp).and_then(|known| known.entry.content)
-    {
-        return Ok(Found::File(content, stamp));
-    }
-    if is_database(&mut file)? {
-        return Ok(Found::Database);
-    }
-    // A file that changes meanwhile has another stamp at the next scan, and no peer gets this content.
-    let (mut hash, mut bytes) = (Sha256::new(), 0);
-    while bytes < found.len()
-        && let chunk = read_chunk(&file, bytes, CHUNK_BYTES)?
-        && !chunk.is_empty()
-    {
-        hash.update(&chunk);
-        bytes += length(&chunk);
-    }
-    let modified_unix_ms = modified_unix_ms(&found);
-    let mode = mode_of(&found);
-    Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
-}
-
-/// As after the restore of an old image or backup.
-fn is_reverted(before: &Content, now: &Content) -> bool {
-    now.hash != before.hash && now.modified_unix_ms < before.modified_unix_ms
-}
-
-/// Whether the name without its ending is that of a database.
-fn has_database(tree: &Tree, path: &FilePath) -> io::Result<bool> {
-    let name = path.as_bytes().rsplitn(2, |byte| *byte == b'-').last().unwrap_or_default();
-    let Ok(database) = FilePath::try_from(name.to_vec()) else { return Ok(false) };
-    tree.read(&database)?.map_or(Ok(false), |mut file| is_database(&mut file))
-}
-
-fn is_database(file: &mut File) -> io::Result<bool> {
-    let mut start = Vec::new();
-    file.take(length(SQLITE_MAGIC)).read_to_end(&mut start).map(|_| start == SQLITE_MAGIC)
 }
 
 /// `None` if the peer's file has another content by now.
@@ -534,10 +375,13 @@ fn fetch(
     Ok(Some(partial.staged))
 }
 
-fn read_chunk(mut file: impl io::Read + io::Seek, offset: u64, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut chunk = Vec::new();
-    file.seek(SeekFrom::Start(offset))?;
-    file.take(bytes_max).read_to_end(&mut chunk).map(|_| chunk)
+/// Empty at the end.
+fn read_chunk(file: &File, offset: u64, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let bytes = file.metadata()?.len().saturating_sub(offset).min(bytes_max);
+    let mut chunk = vec![0; bytes.try_into().map_err(io::Error::other)?];
+    let length = file.read_at(&mut chunk, offset)?;
+    chunk.truncate(length);
+    Ok(chunk)
 }
 
 fn mode_of(file: &Metadata) -> u16 {

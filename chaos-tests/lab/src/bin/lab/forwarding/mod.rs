@@ -4,7 +4,7 @@
 
 mod churn;
 mod faults;
-mod speed;
+pub(crate) mod speed;
 
 use std::process::ExitCode;
 

@@ -89,6 +89,24 @@ pub(crate) fn run(program: &Path) -> Result<()> {
     lab.end()
 }
 
+/// The median time of a request on an open connection, in microseconds: through the forwarders, and through HAProxy.
+pub(crate) fn open_connection_us(program: &Path) -> Result<[f64; 2]> {
+    let mut lab = ForwardingLab::begin(program, Some(Forward::default()))?;
+    let [holder, entry, _] = lab.until_settled()?;
+    let (_proxies, host, at) =
+        (start_haproxy(&mut lab, holder, entry)?, lab.host(VISITOR)?, lab.mesh.home(entry)?);
+    let paths = [FREE_PORTS[0], FREE_PORTS[0] + 10].map(|port| SocketAddr::from((at, port)));
+    lab.until("HAProxy answers", |lab| Ok(request(&lab.connect(VISITOR, paths[1])?).is_ok()))?;
+    let mut times = [Vec::new(), Vec::new()];
+    for _ in 0..2 * ROUNDS {
+        for (to, times) in paths.into_iter().zip(&mut times) {
+            let [median, _] = host.run(|| latency_us(to, Connection::Open))??;
+            times.push(median);
+        }
+    }
+    lab.end().map(|()| times.map(|times| percentile(times, 50)))
+}
+
 /// The application, the proxy at the entry, and the proxy at the holder.
 fn start_haproxy(lab: &mut ForwardingLab, holder: usize, entry: usize) -> Result<[Process; 3]> {
     let (pem, far) = (lab.directory.join("proxy.pem").display().to_string(), lab.mesh.home(holder)?);
@@ -148,7 +166,7 @@ fn compare<const N: usize>(
     Ok(())
 }
 
-fn percentile(mut figures: Vec<f64>, percent: usize) -> f64 {
+pub(crate) fn percentile(mut figures: Vec<f64>, percent: usize) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len() * percent / 100).copied().unwrap_or_default()
 }

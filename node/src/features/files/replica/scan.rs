@@ -1,0 +1,332 @@
+//! Finds the changes of this server's copy. A scan looks at what the watcher has seen, or else at everything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use sha2::{Digest as _, Sha256};
+use stead_proto::features::files::brake::Losses;
+use stead_proto::features::files::{Content, Entry, FilePath};
+use stead_proto::limits::FILES_MAX;
+
+use super::{Inner, Replica, mode_of, read_chunk};
+use crate::base::clock;
+use crate::base::disk::{Stamp, explain};
+use crate::features::files::index::Index;
+use crate::features::files::messages::CHUNK_BYTES;
+use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
+use crate::features::files::watcher::{Paths, Watcher, is_below};
+
+/// A copy of a database that is in use would be torn, and replacing one would corrupt it.
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
+const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
+/// A file that a new index finds, and that is older than this, counts as changed at its own time.
+const OLD_AFTER_MS: u64 = 60_000;
+/// No event tells of a write through a mapping that stays open, through a hard link from outside, or of a mount.
+const SCAN_ALL_EVERY: Duration = Duration::from_secs(600);
+
+/// The files that are gone, or have the stamp of an older one.
+pub(super) type Lost = BTreeMap<FilePath, Option<Stamp>>;
+
+/// How a scan treats a mass deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::features::files) enum Braking {
+    Off,
+    On,
+    /// The last scan has held one.
+    Holding,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::features::files) struct Scan {
+    pub(in crate::features::files) skipped: u32,
+    /// The first file that cannot be read.
+    pub(in crate::features::files) failure: Option<String>,
+    /// If it has looked at everything: the time that this takes even if nothing has changed.
+    pub(in crate::features::files) cost: Option<Duration>,
+    pub(in crate::features::files) is_held: bool,
+}
+
+/// What is at a path.
+enum Found {
+    Nothing,
+    Database,
+    File(Content, Option<Stamp>),
+}
+
+impl Replica {
+    /// Brings the index up to date. The error completes a sentence that begins with the directory's path.
+    pub(in crate::features::files) fn scan(&self, braking: Braking) -> Result<Scan, Unusable> {
+        let (begun, watcher) = (Instant::now(), &mut *self.watcher());
+        let scanned = Tree::open(&self.path, self.receiver.rules)
+            .and_then(|tree| Ok((self.scan_tree(&tree, watcher, braking)?, tree)));
+        // No event would tell that it can be read again.
+        if !scanned.as_ref().is_ok_and(|(scan, _)| scan.failure.is_none()) {
+            *watcher = Watcher::default();
+        }
+        let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
+        self.inner_mut().scanned = Some((tree.into(), begun));
+        Ok(scan)
+    }
+
+    /// Whether the next scan has to look at everything.
+    pub(in crate::features::files) fn is_unwatched(&self) -> bool {
+        self.watcher().is_blind()
+    }
+
+    /// Between two scans: takes note of the files that were just written, and returns whether there were any. Losses wait for a scan,
+    /// because many small steps would get a mass deletion past the brake.
+    pub(in crate::features::files) fn glance(&self) -> bool {
+        let watcher = &mut *self.watcher();
+        let (finished, sequence) = (watcher.take_finished(), self.inner().index.sequence);
+        let Some(tree) = self.tree().ok().filter(|_| !finished.is_empty()) else { return false };
+        let files = tree.walk(Some(&finished), watcher).files;
+        let added = self.unknown(&files);
+        if self.inner().files + added <= FILES_MAX {
+            self.inner_mut().files += added;
+            let changed = self.changed(&files);
+            self.examine(&tree, changed, &mut Lost::new());
+        }
+        self.inner().index.sequence != sequence
+    }
+
+    fn scan_tree(&self, tree: &Tree, watcher: &mut Watcher, braking: Braking) -> Result<Scan, Unusable> {
+        let begun = Instant::now();
+        let (paths, walk) = match self.walk_changes(tree, watcher) {
+            Some((paths, walk)) => (Some(paths), walk),
+            None => (None, self.walk_all(tree, watcher)?),
+        };
+        let (doubtful, mut lost) = self.doubtful(paths.as_ref(), &walk.files, braking);
+        let cost = paths.is_none().then(|| begun.elapsed());
+        let is_unseen = |path: &Vec<u8>| {
+            paths.as_ref().is_some_and(|paths| !paths.contains(path.as_slice()) && !is_below(paths, path))
+        };
+        self.inner_mut().skipped.retain(is_unseen);
+        self.inner_mut().skipped.extend(walk.skipped);
+        let mut failure = walk.failure.or(self.examine(tree, doubtful, &mut lost));
+        let losses = self.judge(&lost, braking);
+        let is_changed = paths.is_some_and(|paths| !paths.is_empty());
+        if losses == Losses::PassOn {
+            let is_confirmed =
+                |path: &FilePath| braking == Braking::Off || self.inner().lost.contains_key(path);
+            for (path, _) in Vec::from_iter(lost.extract_if(.., |path, _| is_confirmed(path))) {
+                if let Err(error) = self.refresh(tree, &path) {
+                    failure = failure.or(Some(format!("{path}: {}", explain(&error))));
+                }
+            }
+        }
+        let inner = &mut *self.inner_mut();
+        if is_changed {
+            inner.files = inner.index.contents().count();
+        }
+        inner.lost = lost;
+        let skipped = inner.skipped.len().try_into().unwrap_or(u32::MAX);
+        Ok(Scan { skipped, failure, cost, is_held: losses == Losses::Hold })
+    }
+
+    /// `None` unless it is enough to look at the changed and the lost paths.
+    fn walk_changes(&self, tree: &Tree, watcher: &mut Watcher) -> Option<(Paths, Walk)> {
+        let is_same =
+            self.tree().is_ok_and(|last| last.is_same(tree)) && tree.marker() == Some(self.inner().index.id);
+        let is_recent = self.inner().all_scanned_at.is_some_and(|at| at.elapsed() < SCAN_ALL_EVERY);
+        let mut paths = watcher.take_changed().filter(|_| is_same && is_recent)?;
+        paths.extend(self.inner().lost.keys().cloned());
+        let walk = tree.walk(Some(&paths), watcher);
+        let added = self.unknown(&walk.files);
+        let inner = self.inner();
+        (inner.files + added <= FILES_MAX && inner.skipped.len() < FILES_MAX).then_some((paths, walk))
+    }
+
+    fn walk_all(&self, tree: &Tree, watcher: &mut Watcher) -> Result<Walk, Unusable> {
+        *watcher = Watcher::new();
+        let walk = tree.walk(None, watcher);
+        if walk.files.len() > FILES_MAX {
+            return Err(Unusable::TooManyFiles);
+        }
+        // This is a new directory, or one that was emptied as a whole.
+        if tree.marker() != Some(self.inner().index.id) {
+            let (index, run) = (
+                Index { id: crate::base::random::number(), ..Index::default() },
+                crate::base::random::number(),
+            );
+            self.receiver
+                .begin_filling()
+                .and_then(|()| tree.mark(index.id))
+                .map_err(Unusable::after_write)?;
+            *self.inner_mut() = Inner { index, run, ..Inner::default() };
+        }
+        let inner = &mut *self.inner_mut();
+        (inner.files, inner.all_scanned_at) = (walk.files.len(), Some(Instant::now()));
+        Ok(walk)
+    }
+
+    /// How many of these files the index lacks.
+    fn unknown(&self, files: &[(FilePath, Stamp)]) -> usize {
+        let index = &self.inner().index;
+        files.iter().filter(|(path, _)| index.hash_of(path).is_none()).count()
+    }
+
+    /// Those that have another stamp in the index.
+    fn changed(&self, files: &[(FilePath, Stamp)]) -> Vec<FilePath> {
+        let known = &self.inner().index.files;
+        let changed = files
+            .iter()
+            .filter(|(path, stamp)| known.get(path).is_none_or(|known| known.stamp != Some(*stamp)));
+        changed.map(|(path, _)| path.clone()).collect()
+    }
+
+    /// The files that may have changed, and those that are as lost as at the last scan. `files` are all at `paths`, or all there are.
+    fn doubtful(
+        &self,
+        paths: Option<&Paths>,
+        files: &[(FilePath, Stamp)],
+        braking: Braking,
+    ) -> (Vec<FilePath>, Lost) {
+        let changed = self.changed(files);
+        let Inner { index, lost, .. } = &*self.inner();
+        let listed = BTreeMap::from_iter(files.iter().map(|(path, stamp)| (path, *stamp)));
+        let mut still_lost = lost.clone();
+        still_lost.retain(|path, stamp| braking == Braking::Holding && *stamp == listed.get(path).copied());
+        let tops =
+            paths.into_iter().flat_map(|paths| paths.iter().filter(|top| !is_below(paths, top.as_bytes())));
+        let everything = paths.is_none().then_some(&index.files).into_iter().flatten();
+        let missing = everything
+            .chain(tops.flat_map(|top| index.at_or_below(top)))
+            .filter(|(path, known)| known.entry.content.is_some() && !listed.contains_key(path));
+        let all = missing.map(|(path, _)| path.clone()).chain(changed);
+        (all.filter(|path| !still_lost.contains_key(path)).collect(), still_lost)
+    }
+
+    /// Records what is new at these paths, and adds what is lost to `lost`. Returns the first failure.
+    fn examine(&self, tree: &Tree, paths: Vec<FilePath>, lost: &mut Lost) -> Option<String> {
+        let examined = tree.as_owner(|| Ok(self.examine_as_owner(tree, paths, lost)));
+        examined.unwrap_or_else(|error| Some(explain(&error)))
+    }
+
+    fn examine_as_owner(&self, tree: &Tree, paths: Vec<FilePath>, lost: &mut Lost) -> Option<String> {
+        let (is_new, mut failure) = (self.inner().index.sequence == 0, None);
+        for path in paths {
+            let before = self.known(&path).and_then(|known| known.entry.content);
+            match self.look(tree, &path) {
+                Ok(Found::Database) => drop(self.inner_mut().skipped.insert(path.as_bytes().into())),
+                Ok(Found::Nothing) if before.is_some() => drop(lost.insert(path, None)),
+                Ok(Found::File(now, stamp)) if before.is_some_and(|before| is_reverted(&before, &now)) => {
+                    lost.insert(path, stamp);
+                }
+                // Otherwise the files of an old image would win every conflict.
+                Ok(Found::File(now, stamp))
+                    if is_new && now.modified_unix_ms.saturating_add(OLD_AFTER_MS) < clock::unix_ms() =>
+                {
+                    self.record(&path, Some(now), stamp, now.modified_unix_ms);
+                }
+                Ok(Found::File(now, stamp)) => self.record(&path, Some(now), stamp, clock::unix_ms()),
+                Ok(Found::Nothing) => {}
+                Err(error) => failure = failure.or(Some(format!("{path}: {}", explain(&error)))),
+            }
+        }
+        failure
+    }
+
+    /// A file that was moved is not lost.
+    fn judge(&self, lost: &Lost, braking: Braking) -> Losses {
+        if braking == Braking::Off || lost.is_empty() {
+            return Losses::PassOn;
+        }
+        let inner = self.inner();
+        let hashes = || inner.index.contents().map(|(path, content)| (path, content.hash));
+        let present =
+            BTreeSet::from_iter(hashes().filter(|(path, _)| !lost.contains_key(*path)).map(|(_, hash)| hash));
+        let count = |paths: &BTreeMap<_, _>| {
+            hashes().filter(|(path, hash)| paths.contains_key(*path) && !present.contains(hash)).count()
+        };
+        let [lost, lost_before, files] = [count(lost), count(&inner.lost), hashes().count()]
+            .map(|number| number.try_into().unwrap_or(u64::MAX));
+        Losses::judge(lost, lost_before, files, braking == Braking::Holding)
+    }
+
+    /// Brings one entry up to date. Returns `false` for a file that must be left alone.
+    pub(super) fn refresh(&self, tree: &Tree, path: &FilePath) -> io::Result<bool> {
+        match self.look(tree, path)? {
+            Found::Database => return Ok(false),
+            Found::Nothing => self.record(path, None, None, clock::unix_ms()),
+            Found::File(content, stamp) => self.record(path, Some(content), stamp, clock::unix_ms()),
+        }
+        Ok(true)
+    }
+
+    fn record(&self, path: &FilePath, content: Option<Content>, stamp: Option<Stamp>, unix_ms: u64) {
+        let Inner { index, lost, installed, .. } = &mut *self.inner_mut();
+        lost.remove(path);
+        if stamp.is_some() || content.is_none() {
+            installed.remove(path);
+        }
+        let before = index.files.get(path).map(|known| &known.entry);
+        // The bits that a file has lost on its arrival are no change.
+        let sent = before.and_then(|entry| entry.content).filter(|sent| {
+            content
+                .is_some_and(|now| now.hash == sent.hash && now.mode == self.receiver.rules.mode(sent.mode))
+        });
+        match Entry::changed(before, sent.or(content), self.me, unix_ms) {
+            Some(entry) => index.put(path, entry, stamp),
+            None => index.files.get_mut(path).into_iter().for_each(|known| known.stamp = stamp),
+        }
+    }
+
+    fn look(&self, tree: &Tree, path: &FilePath) -> io::Result<Found> {
+        if may_belong_to_database(path) && has_database(tree, path)? {
+            return Ok(Found::Database);
+        }
+        let Some(mut file) = tree.read(path)? else { return Ok(Found::Nothing) };
+        let found = file.metadata()?;
+        let stamp = Some(Stamp::of(&found)).filter(|stamp| stamp.is_settled(clock::unix_ms()));
+        // A write right after its arrival may leave the stamp as it is, but not the time that it came with.
+        let is_as_installed = |content: &Content| {
+            self.inner().installed.get(path) == Some(&Stamp::of(&found))
+                && found.modified().ok()
+                    == UNIX_EPOCH.checked_add(Duration::from_millis(content.modified_unix_ms))
+        };
+        if let Some(known) = self.known(path)
+            && let Some(content) = known.entry.content
+            && ((stamp.is_some() && known.stamp == stamp) || is_as_installed(&content))
+        {
+            return Ok(Found::File(content, stamp));
+        }
+        if is_database(&mut file)? {
+            return Ok(Found::Database);
+        }
+        // A file that changes meanwhile has another stamp at the next scan, and no peer gets this content.
+        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        while bytes < found.len()
+            && let chunk = read_chunk(&file, bytes, CHUNK_BYTES)?
+            && !chunk.is_empty()
+        {
+            hash.update(&chunk);
+            bytes += length(&chunk);
+        }
+        let modified_unix_ms = modified_unix_ms(&found);
+        let mode = mode_of(&found);
+        Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
+    }
+}
+
+/// As after the restore of an old image or backup.
+fn is_reverted(before: &Content, now: &Content) -> bool {
+    now.hash != before.hash && now.modified_unix_ms < before.modified_unix_ms
+}
+
+pub(super) fn may_belong_to_database(path: &FilePath) -> bool {
+    SQLITE_ENDINGS.iter().any(|ending| path.as_bytes().ends_with(ending))
+}
+
+/// Whether the name without its ending is that of a database.
+fn has_database(tree: &Tree, path: &FilePath) -> io::Result<bool> {
+    let name = path.as_bytes().rsplitn(2, |byte| *byte == b'-').last().unwrap_or_default();
+    let Ok(database) = FilePath::try_from(name.to_vec()) else { return Ok(false) };
+    tree.read(&database)?.map_or(Ok(false), |mut file| is_database(&mut file))
+}
+
+fn is_database(file: &mut File) -> io::Result<bool> {
+    let mut start = Vec::new();
+    file.take(length(SQLITE_MAGIC)).read_to_end(&mut start).map(|_| start == SQLITE_MAGIC)
+}
