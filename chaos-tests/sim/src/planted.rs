@@ -11,19 +11,19 @@ use stead_proto::rules::{Rule, Rules};
 
 /// The rules without which a lease gets two holders.
 pub const LEASE: [(Rule, u64); 13] = [
-    (Rule::P1, 590),
-    (Rule::P2, 236),
-    (Rule::P7, 88),
-    (Rule::P7Boot, 0),
+    (Rule::P1, 1_462),
+    (Rule::P2, 301),
+    (Rule::P7, 617),
+    (Rule::P7Boot, 4_987),
     (Rule::P8, 22),
     (Rule::P8Record, 48),
-    (Rule::P14Expiry, 4_849),
-    (Rule::P14Mode, 629),
-    (Rule::P14Release, 7_047),
-    (Rule::P14Wait, 29),
+    (Rule::P14Expiry, 5_631),
+    (Rule::P14Mode, 115),
+    (Rule::P14Release, 12_680),
+    (Rule::P14Wait, 61),
     (Rule::P15, 39),
-    (Rule::P18Echo, 0),
-    (Rule::P18Longest, 0),
+    (Rule::P18Echo, 46),
+    (Rule::P18Longest, 39),
 ];
 
 /// The rules without which a trial of the isolation quorum fails.

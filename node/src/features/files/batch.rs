@@ -9,7 +9,7 @@ use std::time::Instant;
 use stead_proto::features::files::{Content, FilePath};
 
 use super::messages::{Answer, CHUNK_BYTES, FILES_PER_READ_MAX, Question};
-use super::peer::{AHEAD_MAX, Peer};
+use super::peer::{AHEAD_MAX, DRAIN_MAX, Peer};
 use super::tree::{Staged, Tree};
 
 /// A batch syncs the whole file system. A few uploads are not worth that.
@@ -24,7 +24,7 @@ type Wanted = [(FilePath, Content)];
 pub(super) struct Batch(BTreeMap<FilePath, (Content, Staged)>);
 
 impl Batch {
-    /// Asks for no more after `end`. Also returns for how many of the first files it has asked.
+    /// Asks for no more after `end`. Also returns how many of the first files have had their chance.
     pub(super) fn fetch(
         tree: &Tree,
         peer: &dyn Peer,
@@ -32,7 +32,8 @@ impl Batch {
         end: Instant,
     ) -> io::Result<(Self, usize)> {
         let (mut batch, mut rest, mut asked) = (Self::default(), wanted, VecDeque::new());
-        loop {
+        let mut tried = 0;
+        while tried == 0 || Instant::now() < end + DRAIN_MAX {
             while asked.len() < AHEAD_MAX
                 && !rest.is_empty()
                 && (rest.len() == wanted.len() || Instant::now() < end)
@@ -43,6 +44,7 @@ impl Batch {
                 asked.push_back((files, peer.ask_ahead(Question::ReadMany(sizes))));
             }
             let Some((files, pending)) = asked.pop_front() else { break };
+            tried += files.len();
             let Some(Answer::Files(all)) = pending() else { break };
             tree.as_owner(|| {
                 files.iter().zip(all).try_for_each(|(file, data)| batch.add(tree, file, data.into_vec()))
@@ -51,7 +53,7 @@ impl Batch {
         if !batch.0.is_empty() {
             tree.sync()?;
         }
-        Ok((batch, wanted.len() - rest.len()))
+        Ok((batch, tried))
     }
 
     pub(super) fn has(&self, path: &FilePath) -> bool {

@@ -144,7 +144,7 @@ impl Follower {
                 self.take(pull, change, &mut Batch::default(), read);
             }
             ahead.finish(&path);
-            if Instant::now() >= pull.end && ahead.is_idle() && !self.waiting.is_empty() {
+            if ahead.has_ended() && !self.waiting.is_empty() {
                 return false;
             }
         }
@@ -168,6 +168,10 @@ impl Follower {
         }
         match taken {
             Ok(true) => self.has_progress = true,
+            // That says nothing about this file.
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                self.waiting.push_back(Change { was_batched: false, ..change });
+            }
             Ok(false) | Err(_) => self.waiting.push_back(Change { has_failed: true, ..change }),
         }
     }

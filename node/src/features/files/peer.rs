@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use stead_proto::features::files::FilePath;
 
@@ -12,6 +12,8 @@ use super::messages::{Answer, CHUNK_BYTES, Question};
 
 /// Answers that may wait in memory. They keep the line busy while the disk syncs.
 pub(super) const AHEAD_MAX: usize = 24;
+/// How long those are still waited for when the time for this peer is over.
+pub(super) const DRAIN_MAX: Duration = Duration::from_secs(3);
 
 /// Waits for an answer. Dropping it withdraws the question.
 pub(super) type Pending<'a> = Box<dyn FnOnce() -> Option<Answer> + 'a>;
@@ -68,8 +70,9 @@ impl<'a> ReadAhead<'a> {
         self.expected.pop_front_if(|(expected, _)| expected == path);
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.asked.is_empty()
+    /// Whether the time is over, and nothing is worth waiting for.
+    pub(super) fn has_ended(&self) -> bool {
+        Instant::now() >= self.end + if self.asked.is_empty() { Duration::ZERO } else { DRAIN_MAX }
     }
 
     fn ask_more(&mut self) {

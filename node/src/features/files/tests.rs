@@ -154,6 +154,21 @@ fn chunks_are_asked_for_ahead_also_across_files_and_a_changed_file_spoils_no_oth
 }
 
 #[test]
+fn after_a_lost_connection_small_files_travel_in_batches_again() {
+    let ([from, to], mut follower) = (with_files(300), Follower::default());
+    let (is_lost, reads) = (Cell::new(true), Cell::new(0));
+    let peer = |question: Question| {
+        reads.update(|reads| reads + u32::from(!is_lost.get() && matches!(question, Question::Read { .. })));
+        (!is_lost.get() || matches!(question, Question::Changes(_))).then(|| from.replica.answer(&question))
+    };
+    for _ in 0..2 {
+        follower.pull(&to.replica, (id(0), &to.followers), &peer, Instant::now() + Duration::from_secs(60));
+        is_lost.set(false);
+    }
+    assert_eq!((to.files().len(), reads.get()), (300, 0));
+}
+
+#[test]
 fn a_batch_replaces_no_file_that_no_scan_has_seen_yet() {
     let all = with_files(12);
     all[1].write("d/3", "mine");
