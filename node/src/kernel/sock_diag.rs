@@ -87,6 +87,7 @@ pub(crate) struct Exchange {
 /// One socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
+    family: u8,
     pub(crate) flow: Flow,
     /// For a listener: the length and limit of its accept queue.
     pub(crate) queue: (u32, u32),
@@ -125,14 +126,23 @@ impl Diag {
         self.both_families(port, states, WANT_INFO)
     }
 
-    /// The connections of a port that its application has not closed, whether it has accepted them or not.
-    pub(crate) fn open_connections(&mut self, port: u16) -> Result<Vec<Entry>, DiagError> {
-        self.both_families(port, ESTABLISHED | CLOSE_WAIT, WANT_INFO)
+    /// The connections that the listener for `at` has not closed, whether it has accepted them or not. Only its own address family
+    /// is listed, because the kernel reads its whole table for each.
+    pub(crate) fn open_connections(&mut self, at: SocketAddr) -> Result<Vec<Entry>, DiagError> {
+        let mut found = Vec::new();
+        if let Some(listener) = self.find_listener(at)? {
+            self.dump(listener.family, at.port(), ESTABLISHED | CLOSE_WAIT, WANT_INFO, &mut found)?;
+        }
+        Ok(found)
     }
 
     /// The length and limit of the accept queue of the listener that the kernel would choose for `at`, if
     /// any.
     pub(crate) fn listener(&mut self, at: SocketAddr) -> Result<Option<(u32, u32)>, DiagError> {
+        Ok(self.find_listener(at)?.map(|listener| listener.queue))
+    }
+
+    fn find_listener(&mut self, at: SocketAddr) -> Result<Option<Entry>, DiagError> {
         self.sequence = self.sequence.wrapping_add(1);
         let (family, address) = match at.ip() {
             IpAddr::V4(ip) => (AF_INET, ip.octets().to_vec()),
@@ -149,7 +159,7 @@ impl Diag {
                 continue;
             };
             if half(message, 4) != Some(NLMSG_ERROR) {
-                return Ok(entry(message).map(|entry| entry.queue));
+                return Ok(entry(message));
             }
             let error = refusal(message);
             return if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error.into()) };
@@ -282,7 +292,7 @@ fn entry(message: &[u8]) -> Option<Entry> {
     let queue = (number(fixed, 56)?, number(fixed, 60)?);
     let info = find(attributes, INET_DIAG_INFO);
     let (offered, exchange) = (info.and_then(offered), info.and_then(exchange));
-    Some(Entry { flow, queue, offered, exchange, inode: number(fixed, 68)? })
+    Some(Entry { family, flow, queue, offered, exchange, inode: number(fixed, 68)? })
 }
 
 /// An address in the form in which its packets carry it.

@@ -8,6 +8,7 @@ use super::visitors::Visitors;
 use super::{Children, ServiceEvent, now};
 use crate::log_events;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,8 +153,8 @@ impl Runner {
                 step = &mut probing => return step,
                 () = sleep_for(patience) => self.publish(),
                 () = sleep_until(hangs_at), if suspicion.is_some() => {
-                    let hangs = |(port, silence): &(u16, Duration)| {
-                        hangs_at.elapsed() <= TIMER_LATE_MAX && self.visitors.all_wait(*port, *silence)
+                    let hangs = |(listener, silence): &(SocketAddr, Duration)| {
+                        hangs_at.elapsed() <= TIMER_LATE_MAX && self.visitors.all_wait(*listener, *silence)
                     };
                     if suspicion.take().filter(hangs).is_some() {
                         self.hangs_since.get_or_insert(now().before(span_since(from)));
@@ -164,16 +165,16 @@ impl Runner {
         }
     }
 
-    /// For a healthy application that usually answers at once: its port, and the silence after which it hangs.
-    fn suspicion(&self) -> Option<(u16, Duration)> {
+    /// For a healthy application that usually answers at once: its address, and the silence after which it hangs.
+    fn suspicion(&self) -> Option<(SocketAddr, Duration)> {
         let Some(Location::Port(at)) = &self.location else { return None };
         let silence = self.answer_times.hangs_after(&self.service, now())?;
-        self.health.verdict(now()).is_healthy().then(|| (at.port(), Duration::from_nanos(silence.as_ns())))
+        self.health.verdict(now()).is_healthy().then(|| (*at, Duration::from_nanos(silence.as_ns())))
     }
 
     fn has_waiting_visitor(&mut self, passive: &PassiveCheck) -> bool {
         let checked = passive.until - ASK_EVERY;
-        self.suspicion().is_some_and(|(port, _)| self.visitors.one_waits(port, checked))
+        self.suspicion().is_some_and(|(listener, _)| self.visitors.one_waits(listener, checked))
     }
 
     fn take(&mut self, outcome: Outcome, started: Instant) {
@@ -193,6 +194,7 @@ impl Runner {
         };
         self.inconclusive = 0;
         let is_ok = probed == Probed::Ok;
+        let advice = self.health.observe(probed, now());
         if is_ok {
             // A pause that has ended by itself counts in full, so that the next one moves nothing.
             let took = self.hangs_since.take().map_or(span_since(started), |since| now().since(since));
@@ -200,7 +202,6 @@ impl Runner {
                 self.answer_times.record(now(), took);
             }
         }
-        let advice = self.health.observe(probed, now());
         self.publish();
         if let (Advice::Restart { attempt }, Some(restart)) = (advice, &self.service.restart) {
             let restarter = self.restarter.get_or_insert_with(|| Restarter::start(self.service.name.clone()));
@@ -347,6 +348,15 @@ mod tests {
         assert!(receiver.try_recv().is_err());
         found(&mut runner, Probed::Refused);
         assert_eq!(receiver.try_recv().unwrap(), *runner.latest.borrow());
+    }
+
+    #[test]
+    fn a_slow_application_is_known_as_such_from_the_moment_that_it_is_healthy() {
+        let (mut runner, _receiver) = runner(1);
+        runner.service = Service::new(runner.service.name.clone(), Check::http(80, "/")).into();
+        let location = Some(Location::Port(([127, 0, 0, 1], 80).into()));
+        runner.take(Outcome::Found(Probed::Ok, location), Instant::now() - Duration::from_millis(300));
+        assert_eq!((runner.latest.borrow().verdict.word(), runner.suspicion()), ("healthy", None));
     }
 
     #[test]

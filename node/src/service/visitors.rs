@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** What cannot be seen counts as no waiting visitor, so it only delays a verdict.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use stead_proto::site::hang::WAIT_MIN;
@@ -22,30 +23,30 @@ pub(super) struct Visitors {
 
 impl Visitors {
     /// Whether a request that the last check has not overtaken is unanswered. An older one may be meant to wait, as in a long poll.
-    pub(super) fn one_waits(&mut self, port: u16, checked: Instant) -> bool {
+    pub(super) fn one_waits(&mut self, at: SocketAddr, checked: Instant) -> bool {
         let ([last, before], segments) = (self.segments, received_segments().unwrap_or_default());
         self.segments = [segments, last];
         let begun = Instant::now();
         if segments == before || self.next_list.is_some_and(|next| begun < next) {
             return false;
         }
-        let all = self.list(port);
+        let all = self.list(at);
         self.next_list = Some(begun + begun.elapsed() * PAUSE_PER_WORK);
         let new = Duration::from_nanos(WAIT_MIN.as_ns())..begun.duration_since(checked);
         all.iter().filter_map(wait).any(|waited| new.contains(&waited))
     }
 
     /// Whether somebody waits besides the check itself, and nobody has got an answer in this time.
-    pub(super) fn all_wait(&mut self, port: u16, silence: Duration) -> bool {
-        let all = self.list(port);
+    pub(super) fn all_wait(&mut self, at: SocketAddr, silence: Duration) -> bool {
+        let all = self.list(at);
         let is_recent = |ms_ago: u32| Duration::from_millis(ms_ago.into()) < silence;
         all.iter().filter_map(wait).count() > 1
             && !all.iter().filter_map(|one| one.sent_ms_ago).any(is_recent)
     }
 
-    fn list(&mut self, port: u16) -> Vec<Exchange> {
+    fn list(&mut self, at: SocketAddr) -> Vec<Exchange> {
         self.kernel = self.kernel.take().or_else(|| Diag::open().ok());
-        let all = self.kernel.as_mut().and_then(|kernel| kernel.open_connections(port).ok());
+        let all = self.kernel.as_mut().and_then(|kernel| kernel.open_connections(at).ok());
         all.into_iter().flatten().filter_map(|entry| entry.exchange).collect()
     }
 }
@@ -78,8 +79,8 @@ mod tests {
     fn only_a_new_request_without_an_answer_is_a_waiting_visitor() {
         let (listener, begun) = (TcpListener::bind("127.0.0.1:0").unwrap(), Instant::now());
         let at = listener.local_addr().unwrap();
-        let one_waits = |checked| Visitors::default().one_waits(at.port(), checked);
-        let all_wait = || Visitors::default().all_wait(at.port(), LONG);
+        let one_waits = |checked| Visitors::default().one_waits(at, checked);
+        let all_wait = || Visitors::default().all_wait(at, LONG);
         let until = |is_true: &dyn Fn() -> bool| {
             while !is_true() {
                 assert!(begun.elapsed() < LONG);

@@ -31,7 +31,7 @@ pub enum LeaseMode {
 /// What a node has measured.
 #[derive(Clone, Copy, Debug)]
 pub struct Measured {
-    /// To the farthest voter that it reaches; `None` if it reaches none.
+    /// To the farthest voter that it reaches; `None` if it reaches none, or has only just started.
     pub round_trip: Option<Span>,
     /// Of its timers and its renewals, in the last hours.
     pub worst_delay: Span,

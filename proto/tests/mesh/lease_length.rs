@@ -52,6 +52,17 @@ fn a_holder_that_has_survived_a_delay_survives_a_longer_one() {
 }
 
 #[test]
+fn an_agent_that_has_just_started_asks_for_the_usual_length() {
+    let (mut world, holder) = with_endpoint(|spec| spec.lease_mode = LeaseMode::Auto);
+    world.crash(holder);
+    world.boot(holder);
+    for wanted_ms in [350, 350, 350, 350, 65] {
+        measure(&mut world, |_| 1_000);
+        assert_eq!(lease_ms(&world, holder), Some(wanted_ms));
+    }
+}
+
+#[test]
 fn a_fixed_lease_stays_and_a_costly_takeover_gets_no_shorter_one() {
     let (mut world, holder) = settled(3);
     measure(&mut world, |_| 80_000);

@@ -95,7 +95,6 @@ fn a_lease_follows_the_network_and_only_a_voter_that_may_have_promised_is_silent
     stage
         .change_site(|site| site.endpoints.values_mut().for_each(|spec| spec.lease_mode = LeaseMode::Auto))
         .unwrap();
-    // An agent ignores the delays of its first seconds, so this holds on a busy machine too.
     let voter = (stage.until_served().unwrap() + 1) % 3;
     stage.kill_agent(voter).unwrap();
     give_boot_id(stage, voter, env!("CARGO_BIN_EXE_stead_under_test").as_ref(), 1).unwrap();
@@ -104,9 +103,9 @@ fn a_lease_follows_the_network_and_only_a_voter_that_may_have_promised_is_silent
         stage.until("it answers", SERVED_WITHIN, |stage| stage.status(voter).ok()).unwrap().votes_in_ms,
         0
     );
-    let is_short =
-        |stage: &mut LabMesh| stage.status(voter).ok()?.endpoints.first()?.lease_ms.filter(|ms| *ms < 350);
-    stage.until("it asks for a short lease", SERVED_WITHIN, is_short).unwrap();
+    let is_own =
+        |stage: &mut LabMesh| stage.status(voter).ok()?.endpoints.first()?.lease_ms.filter(|ms| *ms != 350);
+    stage.until("it asks for a length of its own", SETTLED_WITHIN, is_own).unwrap();
 
     stage.kill_agent(voter).unwrap();
     std::fs::remove_file(stage.player(voter).unwrap().directory().join("run/lease")).unwrap();

@@ -13,7 +13,9 @@ const REMEMBERED_FOR: Span = Span::from_ms(7_200_000);
 /// That of a gate in BPF.
 const EXACT_SLACK_MS: u32 = 1;
 /// An agent that starts is slow, and not yet connected. That says nothing about later.
-const START: Span = Span::from_ms(5_000);
+const START: Span = Span::from_ms(2_000);
+/// Until then it asks for the usual length, because it does not know its delays yet.
+const LEARNED_AFTER: Span = Span::from_ms(5_000);
 
 #[derive(Debug)]
 pub(crate) struct Delays {
@@ -46,8 +48,9 @@ impl Mesh {
     /// `None` for a fixed lease. The farthest voter counts, because a nearer one may be lost at any time.
     pub(crate) fn lease_length(&self, now: Instant, endpoint: &Name) -> Option<Length> {
         let round_trips_us = self.state.config.voters.iter().map(|voter| self.peer_table.rtt_us(*voter));
-        let round_trip =
-            round_trips_us.max().filter(|us| *us > 0).map(|us| Span::from_ns(u64::from(us) * 1_000));
+        let has_learned = now.since(self.started) >= LEARNED_AFTER;
+        let round_trip_us = round_trips_us.max().filter(|us| *us > 0 && has_learned);
+        let round_trip = round_trip_us.map(|us| Span::from_ns(u64::from(us) * 1_000));
         let slack_ms = self.health.gate().slack_ms;
         let measured = Measured {
             round_trip,

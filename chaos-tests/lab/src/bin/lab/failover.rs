@@ -28,9 +28,9 @@ const FAILED_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Profile {
-    /// A lease of 350 ms.
+    /// A fixed lease of 350 ms.
     Default,
-    /// A lease of 80 ms.
+    /// A fixed lease of 80 ms.
     Lan,
     /// DNS failover with the default lease: time until every name server returns the new holder's address.
     Dns,

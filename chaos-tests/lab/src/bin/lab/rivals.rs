@@ -35,8 +35,8 @@ enum Rival {
 }
 
 const RIVALS: [(&str, Rival); 5] = [
-    ("stead, as it comes", Rival::Stead(350)),
-    ("stead, LAN profile", Rival::Stead(80)),
+    ("stead, lease 350 ms", Rival::Stead(350)),
+    ("stead, lease 80 ms", Rival::Stead(80)),
     ("keepalived, as it comes", Rival::Keepalived(Adverts::Default)),
     ("keepalived, 100 ms adverts", Rival::Keepalived(Adverts::Centiseconds(10))),
     ("keepalived, 10 ms adverts", Rival::Keepalived(Adverts::Centiseconds(1))),
