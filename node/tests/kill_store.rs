@@ -21,6 +21,11 @@ fn run_and_kill(dir: &Path, life: Duration, acknowledged: &mut Acknowledged) {
     *acknowledged = writer.kill();
 }
 
+/// The directory alone says nothing: a kill may leave it with an unfinished store.
+fn is_created(dir: &Path) -> bool {
+    dir.join("LAYOUT").exists()
+}
+
 fn kills() -> u64 {
     rounds("STEAD_KILLS", 100)
 }
@@ -34,7 +39,7 @@ async fn a_killed_writer_loses_nothing_that_it_acknowledged() {
     for round in 0..kills() {
         let life_us = if round % 2 == 0 { dice.below(20_000) } else { 20_000 + dice.below(280_000) };
         run_and_kill(&at, Duration::from_micros(life_us), &mut acknowledged);
-        if round % 3 == 2 && at.exists() {
+        if round % 3 == 2 && (is_created(&at) || !acknowledged.numbers.is_empty()) {
             acknowledged.verify(&at).await;
         }
     }
@@ -54,8 +59,8 @@ async fn a_first_start_that_is_killed_can_be_made_again() {
         let at = dir.path().join(round.to_string());
         let mut acknowledged = Acknowledged::default();
         run_and_kill(&at, Duration::from_micros(dice.below(40_000)), &mut acknowledged);
-        created += u64::from(at.exists());
-        if !at.exists() {
+        created += u64::from(is_created(&at));
+        if !is_created(&at) {
             assert!(acknowledged.numbers.is_empty());
             let absent = stead_node::storage::SledStore::open(&at, ClusterId([7; 32]), 1, Create::Never);
             assert!(matches!(absent, Err(StoreError::Absent { .. })));
