@@ -5,6 +5,7 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 use tokio::process::Command;
 
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,9 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    /// A file that nobody has written for so long [is settled](Self::is_settled).
+    pub(crate) const SETTLES_AFTER: Duration = Duration::from_millis(22);
+
     pub(crate) fn of(file: &Metadata) -> Self {
         let changed_ns = file.ctime().saturating_mul(1_000_000_000).saturating_add(file.ctime_nsec());
         Self { inode: file.ino(), bytes: file.len(), changed_ns }
@@ -48,8 +52,9 @@ impl Stamp {
 
     /// Whether any further change would show. The kernel's times have a resolution of up to 10 ms.
     pub(crate) fn is_settled(self, now_unix_ms: u64) -> bool {
-        u64::try_from(self.changed_ns / 1_000_000)
-            .is_ok_and(|changed_ms| now_unix_ms.abs_diff(changed_ms) > 20)
+        u64::try_from(self.changed_ns / 1_000_000).is_ok_and(|changed_ms| {
+            Duration::from_millis(now_unix_ms.abs_diff(changed_ms)) >= Self::SETTLES_AFTER
+        })
     }
 }
 

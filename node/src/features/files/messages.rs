@@ -31,10 +31,16 @@ pub(super) enum Question {
         count: u8,
     },
     /// Like `Version`, and the asker waits until the peer has fetched its snapshot. From mesh version 11 on.
-    /// For a directory: the asker has new changes.
+    /// Outside a handover: the asker has new changes.
     Hurry,
     /// So many bytes from the start of each file of a directory; one chunk in all. An older release does not answer.
     ReadMany(Vec<(FilePath, u64)>),
+    /// The pages of a SQLite database that have changed since the snapshot with this digest, from a number on. With the number 0 it
+    /// is about the latest snapshot, and then about the same. From mesh version 15 on.
+    Pages {
+        since: [u8; 32],
+        first: u32,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,6 +67,14 @@ pub(super) enum Answer {
     },
     /// In the order of the question. One that is gone is empty.
     Files(Vec<serde_bytes::ByteBuf>),
+    Pages {
+        version: Version,
+        bytes: u64,
+        digest: [u8; 32],
+        /// With their numbers, from 0. One chunk in all.
+        pages: Vec<(u32, serde_bytes::ByteBuf)>,
+        has_more: bool,
+    },
 }
 
 #[cfg(test)]
@@ -103,5 +117,13 @@ mod tests {
         let path = FilePath::try_from(vec![b'f']).unwrap();
         assert_eq!(encode(&Question::ReadMany(vec![(path, 9)]), 99).unwrap(), [1, 6, 1, 1, b'f', 9]);
         assert_eq!(encode(&Answer::Files(vec![vec![6].into()]), 99).unwrap(), [1, 5, 1, 1, 6]);
+        let (version, pages) = (Version::default(), vec![(4, vec![6].into())]);
+        let answer = Answer::Pages { version, bytes: 3, digest: [9; 32], pages, has_more: true };
+        assert_eq!(
+            encode(&answer, 99).unwrap(),
+            [&[1, 6, 0, 0, 0, 0, 3][..], &[9; 32], &[1, 4, 1, 6, 1]].concat()
+        );
+        let question = Question::Pages { since: [9; 32], first: 4 };
+        assert_eq!(encode(&question, 99).unwrap(), [&[1, 7][..], &[9; 32], &[4]].concat());
     }
 }

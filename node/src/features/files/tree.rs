@@ -240,6 +240,13 @@ impl Tree {
         self.as_owner(|| open_file(&self.root, name.as_bytes())).ok()?
     }
 
+    /// Opens an existing file for reading and writing.
+    pub(super) fn edit_own(&self, name: &str) -> Option<File> {
+        let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let file = File::from(self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::empty())?)).ok()?);
+        file.metadata().ok()?.is_file().then_some(file)
+    }
+
     pub(super) fn about_own(&self, name: &str) -> Option<Metadata> {
         self.as_owner(|| self.path.join(name).symlink_metadata()).ok()
     }
@@ -265,9 +272,18 @@ impl Tree {
 
     /// Gives a file a second name, in place of any other.
     pub(super) fn link(&self, from: &str, to: &str) -> io::Result<()> {
-        let _ = self.unlink(to);
-        self.as_owner(|| Ok(linkat(&self.root, from, &self.root, to, AtFlags::empty())?))?;
+        self.link_for_now(from, to)?;
         self.root.sync_all()
+    }
+
+    /// This and the next may be undone by a power cut.
+    pub(super) fn link_for_now(&self, from: &str, to: &str) -> io::Result<()> {
+        let _ = self.unlink(to);
+        self.as_owner(|| Ok(linkat(&self.root, from, &self.root, to, AtFlags::empty())?))
+    }
+
+    pub(super) fn rename_for_now(&self, from: &str, to: &str) -> io::Result<()> {
+        self.as_owner(|| Ok(renameat(&self.root, from, &self.root, to)?))
     }
 
     pub(super) fn name_that_begins(&self, start: &str) -> Option<String> {

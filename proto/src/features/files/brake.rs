@@ -19,6 +19,8 @@ pub const REQUEST_VALID_MS: u64 = 600_000;
 const LOST_MIN: u64 = 10;
 /// So many lost files are a mass deletion in a directory of any size.
 const FILES_LOST_MAX: u64 = 1_000;
+/// Ten changes that each remove one row in so many leave over two thirds.
+const HARMLESS_SHARE: u64 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilesOrder {
@@ -105,6 +107,12 @@ pub enum FileIdentity {
     Replaced,
 }
 
+/// Whether a change that removes at most `rows_at_risk` out of at least `rows_min` may be passed on at once, without counting rows.
+#[must_use]
+pub const fn is_harmless(rows_at_risk: u64, rows_min: u64) -> bool {
+    rows_at_risk <= rows_min / HARMLESS_SHARE
+}
+
 impl Contents {
     /// Whether this looks like a mistake after `before`. One table that is cleaned up, such as that of sessions, does not.
     #[must_use]
@@ -125,9 +133,13 @@ impl Contents {
     /// Whether more than half of the rows are gone.
     #[must_use]
     pub fn is_much_smaller(&self, before: &Self) -> bool {
-        let [now, before] = [self, before]
-            .map(|summary| summary.rows.values().fold(0_u64, |sum, rows| sum.saturating_add(*rows)));
+        let [now, before] = [self, before].map(Self::all_rows);
         before.saturating_sub(now) >= LOST_MIN.max(now.saturating_add(1))
+    }
+
+    #[must_use]
+    pub fn all_rows(&self) -> u64 {
+        self.rows.values().fold(0, |sum, rows| sum.saturating_add(*rows))
     }
 
     fn rows_of(&self, table: &str) -> u64 {

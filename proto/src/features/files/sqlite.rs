@@ -5,9 +5,13 @@
 //!
 //! **Invariant.** Nothing is merged. A server keeps its own database beside a snapshot that lacks some of its changes.
 
+use crate::codec::versions::MeshVersion;
 use crate::id::NodeId;
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
+
+/// The first version whose servers send single pages, and take a snapshot at little cost.
+pub const PAGES_SINCE: MeshVersion = MeshVersion(15);
 
 /// Servers that have ever written to one database.
 const AUTHORS_MAX: usize = 64;

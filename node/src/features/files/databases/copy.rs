@@ -8,13 +8,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::files::brake::{Contents, FileIdentity, FilesAnswer};
+use stead_proto::features::files::brake::{self, Contents, FileIdentity, FilesAnswer};
 use stead_proto::features::files::sqlite::{Live, Origin, Version};
 use tokio::runtime::Runtime;
 
 use super::database::{Beside, Database, Engine};
-use super::history::History;
+use super::history::{History, Keeper};
+use super::patch::Patch;
 use super::snapshot::{Hash, Look, Snapshot};
+use super::spares::Spares;
 use super::sqlite::Depth;
 use crate::base::replace;
 
@@ -37,6 +39,12 @@ pub(super) struct LocalCopy {
     /// What is in `own`, and in `changed`, once that was examined.
     contents: (Option<Contents>, Option<Contents>),
     next_check: Instant,
+    /// The rows that `own` has at least.
+    rows_min: u64,
+    /// Those that `changed` may lack. `None` unless it has come from `own` by the log.
+    rows_at_risk: Option<u64>,
+    spares: Spares,
+    keeper: Keeper,
 }
 
 impl LocalCopy {
@@ -45,12 +53,14 @@ impl LocalCopy {
             fs::read(home.join(VERSIONS)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let snapshot = database
             .tree
-            .read_own(&database.beside(Beside::Snapshot))
+            .edit_own(&database.beside(Beside::Snapshot))
             .and_then(|file| Snapshot::of(file).ok());
         let own = snapshot.zip(versions).and_then(|(snapshot, versions): (_, Vec<(Hash, Version)>)| {
-            let (_, version) = versions.into_iter().find(|(digest, _)| *digest == snapshot.digest())?;
+            let (_, version) = versions.into_iter().find(|(digest, _)| *digest == snapshot.digest)?;
             Some((version, snapshot.into()))
         });
+        let mut spares = Spares::default();
+        spares.clear(&database);
         Self {
             database,
             home,
@@ -60,6 +70,10 @@ impl LocalCopy {
             changed_since: None,
             contents: (None, None),
             next_check: Instant::now(),
+            rows_min: 0,
+            rows_at_risk: None,
+            spares,
+            keeper: Keeper::default(),
         }
     }
 
@@ -73,6 +87,11 @@ impl LocalCopy {
 
     /// Brings [`Self::live`] up to date.
     pub(super) fn look(&mut self, runtime: &Runtime) -> io::Result<()> {
+        if self.look_at_log()? {
+            return Ok(());
+        }
+        self.spares.delete_one(&self.database);
+        self.rows_at_risk = None;
         match self.database.look(runtime)? {
             Look::Missing => {
                 self.set_changed(None);
@@ -84,20 +103,40 @@ impl LocalCopy {
         Ok(())
     }
 
+    /// The same, if SQLite's log has all changes. Returns whether it has.
+    pub(super) fn look_at_log(&mut self) -> io::Result<bool> {
+        let Engine::Sqlite(sqlite) = &mut self.database.engine else { return Ok(false) };
+        let Some(patch) = sqlite.changes() else { return Ok(false) };
+        let result = if patch.pages.is_empty() { Ok(()) } else { self.add_changes(&patch) };
+        if let (Err(_), Engine::Sqlite(sqlite)) = (&result, &mut self.database.engine) {
+            sqlite.forget();
+        }
+        result.map(|()| true)
+    }
+
+    /// Whether there are changes that are too few to be a mistake.
+    pub(super) fn has_harmless_changes(&self) -> bool {
+        self.changed.is_some()
+            && self.rows_at_risk.is_some_and(|rows| brake::is_harmless(rows, self.rows_min))
+    }
+
+    /// A file for a peer's snapshot, as [`Beside::Fetched`].
+    pub(super) fn spare(&mut self) -> io::Result<Snapshot> {
+        self.spares.take(&self.database, Beside::Fetched)
+    }
+
     /// Whether the changes look like a mistake. Before those that do or that lose much, the own snapshot goes to the history.
     pub(super) fn is_suspect(&mut self, runtime: &Runtime, file: FileIdentity) -> io::Result<bool> {
-        if self.own.is_none() || self.changed.is_none() {
+        if self.own.is_none() || self.changed.is_none() || self.has_harmless_changes() {
             return Ok(false);
         }
         // A queue or a cache may shrink to nothing, but only a Redis that has started empty begins a new log.
         let Engine::Sqlite(sqlite) = &self.database.engine else { return Ok(file == FileIdentity::Replaced) };
         let examine = |which, depth| sqlite.examine(runtime, &self.database.beside(which), depth);
         let begun = Instant::now();
-        let depth = if file == FileIdentity::Replaced || begun >= self.next_check {
-            Depth::Integrity
-        } else {
-            Depth::Rows
-        };
+        // What comes by the log was written by SQLite itself.
+        let is_due = self.rows_at_risk.is_none() && begun >= self.next_check;
+        let depth = if file == FileIdentity::Replaced || is_due { Depth::Integrity } else { Depth::Rows };
         let (own, changed) = &mut self.contents;
         let changed = match changed {
             Some(known) => known,
@@ -125,7 +164,9 @@ impl LocalCopy {
         let (Some(changed), (_, contents)) = (self.changed.take(), std::mem::take(&mut self.contents)) else {
             return Ok(());
         };
+        let left = self.rows_at_risk.map_or(0, |rows| self.rows_min.saturating_sub(rows));
         self.adopt(version, changed, Beside::Changed)?;
+        self.rows_min = contents.as_ref().map_or(left, Contents::all_rows);
         self.contents = (contents, None);
         self.set_changed(None);
         Ok(())
@@ -180,13 +221,10 @@ impl LocalCopy {
         self.look(runtime).map(|()| FilesAnswer::RestoredDatabase(time))
     }
 
-    /// A history without room must not stop the copying.
-    pub(super) fn keep_own(&self) {
-        if let Some((version, own)) = &self.own
-            && let Err(error) = self.history().keep(own, version.unix_ms())
-        {
-            tracing::debug!(database = self.database.name, %error, "cannot keep an earlier state");
-        }
+    /// Adds the own snapshot to the history.
+    pub(super) fn keep_own(&mut self) {
+        self.begin_to_keep_own();
+        self.keeper.wait();
     }
 
     /// `fetched` is [`Beside::Fetched`]. Stray changes replace the last such ones, so they cannot fill the disk. It does
@@ -212,7 +250,7 @@ impl LocalCopy {
         if let Some((current, which)) =
             current.filter(|_| differs && version.lacks_changes_of(self.version(), self.live))
         {
-            let [a, b, c, d, ..] = current.digest();
+            let [a, b, c, d, ..] = current.digest;
             let is_stray = origin == Origin::Stray && !version.lacks_changes_of(self.version(), Live::Same);
             let mark =
                 if is_stray { "stray".into() } else { format!("{:08x}", u32::from_be_bytes([a, b, c, d])) };
@@ -221,10 +259,14 @@ impl LocalCopy {
             self.database.tree.link(&self.database.beside(which), &name)?;
             kept = Some(name);
         }
-        drop(lock);
-        if (differs || self.live == Live::Missing)
-            && let Err(error) = self.database.replace(runtime, Beside::Fetched)
+        let mut is_replaced = !differs && self.live != Live::Missing;
+        if let (Engine::Sqlite(sqlite), Some(Some(lock)), Some((current, _))) =
+            (&self.database.engine, lock, current)
+            && let Some(patch) = fetched.patch_from(current).filter(|_| differs && self.live == Live::Same)
         {
+            is_replaced = sqlite.apply(lock, patch)?;
+        }
+        if !is_replaced && let Err(error) = self.database.replace(runtime, Beside::Fetched) {
             // A lock refuses it before anything is changed, and the next attempt keeps the database again.
             let _ = kept
                 .filter(|_| error.to_string().contains("locked"))
@@ -240,8 +282,42 @@ impl LocalCopy {
         self.database.tree.name_that_begins(&format!("{}{LOST}", self.database.name))
     }
 
-    fn set_changed(&mut self, copy: Option<Snapshot>) {
-        self.changed = copy.filter(|copy| self.own.as_ref().is_none_or(|(_, own)| own.hashes != copy.hashes));
+    fn add_changes(&mut self, patch: &Patch) -> io::Result<()> {
+        let changed = self.changed.take().map(Arc::new);
+        let at_risk = if changed.is_some() { self.rows_at_risk } else { Some(0) };
+        if let Some(changed) = &changed {
+            self.spares.keep(&self.database, Beside::Changed, changed.clone());
+        }
+        let base =
+            changed.as_ref().or(self.own.as_ref().map(|(_, own)| own)).ok_or(io::ErrorKind::NotFound)?;
+        let more = patch.rows_at_risk(base.bytes, |number| base.page(number));
+        let next = self.spares.take(&self.database, Beside::Changed)?.patch(base, patch)?;
+        self.rows_at_risk = at_risk.map(|rows| rows.saturating_add(more));
+        self.set_changed(Some(next));
+        Ok(())
+    }
+
+    fn begin_to_keep_own(&mut self) {
+        if let Some((version, own)) = &self.own {
+            self.keeper.begin(self.history(), own.clone(), version.unix_ms());
+        }
+    }
+
+    /// The file must be about to lose its name. Redis moves its data within its files, so an earlier snapshot is of no use.
+    fn retire(&mut self, which: Beside, snapshot: Arc<Snapshot>) {
+        if matches!(self.database.engine, Engine::Sqlite(_)) {
+            self.spares.keep(&self.database, which, snapshot);
+        }
+    }
+
+    fn set_changed(&mut self, mut copy: Option<Snapshot>) {
+        if let Some(same) =
+            copy.take_if(|copy| self.own.as_ref().is_some_and(|(_, own)| own.digest == copy.digest))
+        {
+            self.retire(Beside::Changed, same.into());
+            let _ = self.database.tree.unlink(&self.database.beside(Beside::Changed));
+        }
+        self.changed = copy;
         self.live = if self.changed.is_some() { Live::Changed } else { Live::Same };
         self.changed_since = self.changed.is_some().then(|| self.changed_since.unwrap_or_else(Instant::now));
         self.contents.1 = None;
@@ -253,15 +329,20 @@ impl LocalCopy {
     }
 
     /// The file has the versions of the old and the new snapshot, so that a crash leaves one that fits.
-    fn adopt(&mut self, version: Version, snapshot: Snapshot, which: Beside) -> io::Result<()> {
-        let old = self.own.iter().map(|(version, own)| (own.digest(), version));
+    fn adopt(&mut self, version: Version, mut snapshot: Snapshot, which: Beside) -> io::Result<()> {
+        let old = self.own.iter().map(|(version, own)| (own.digest, version));
         let versions =
-            serde_json::to_vec(&Vec::from_iter([(snapshot.digest(), &version)].into_iter().chain(old)))?;
+            serde_json::to_vec(&Vec::from_iter([(snapshot.digest, &version)].into_iter().chain(old)))?;
         replace::private_file(&self.home.join(VERSIONS), versions.as_slice())?;
-        if self.history().is_due() {
-            self.keep_own();
+        if !self.keeper.is_busy() && self.history().is_due() {
+            self.begin_to_keep_own();
         }
         snapshot.file.sync_all()?;
+        if let Some((_, old)) = self.own.clone() {
+            snapshot.follow(&old);
+            self.retire(Beside::Snapshot, old);
+        }
+        (self.rows_min, self.rows_at_risk) = (0, None);
         self.database.tree.rename(&self.database.beside(which), &self.database.beside(Beside::Snapshot))?;
         (self.own, self.contents.0) = (Some((version, snapshot.into())), None);
         Ok(())

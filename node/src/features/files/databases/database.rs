@@ -21,6 +21,12 @@ use crate::features::files::tree::{Tree, Unusable};
 const CHECK_SNAPSHOT: &str = r#"
 [ -z "$(find "$directory/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
 "#;
+/// The lock keeps the agent from using the file for a later snapshot. It may still rename it, for which `tar` exits with 1.
+const ARCHIVE_SQLITE: &str = r#"
+file=$directory/.stead-$name.snapshot
+until [ "$file" -ef /dev/fd/3 ]; do exec 3<"$file"; flock --shared 3 || exit; done
+tar --create --directory /dev/fd --dereference --warning=no-file-changed --transform "s|.*|$name|" 3 || [ $? = 1 ]
+"#;
 
 pub(super) struct Database {
     pub(super) tree: Arc<Tree>,
@@ -42,6 +48,7 @@ pub(super) enum Beside {
     /// A newer one, of changes that are not published.
     Changed,
     Fetched,
+    Spare(usize),
 }
 
 impl Database {
@@ -66,6 +73,7 @@ impl Database {
             Beside::Snapshot => "snapshot",
             Beside::Changed => "changed",
             Beside::Fetched => "fetched",
+            Beside::Spare(slot) => &format!("spare{slot}"),
         };
         format!("{RESERVED}{}.{ending}", self.name)
     }
@@ -120,9 +128,7 @@ impl Database {
 /// A script that gets the section's path, and prints its snapshot as a tar archive with the application's names.
 pub(in crate::features::files) fn archive_script(spec: &FilesSpec) -> String {
     if spec.is_sqlite() {
-        let archive =
-            r#"tar --create --directory "$directory" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
-        ["directory=${0%/*} name=${0##*/}", CHECK_SNAPSHOT, archive].concat()
+        ["directory=${0%/*} name=${0##*/}", CHECK_SNAPSHOT, ARCHIVE_SQLITE].concat()
     } else {
         ["directory=$0 name=", redis::NAME, CHECK_SNAPSHOT, r#"cat "$directory/.stead-$name.snapshot""#]
             .concat()

@@ -3,6 +3,8 @@
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 
 use stead_proto::features::files::history::{KEEP_EVERY_MS, surplus};
 
@@ -15,9 +17,42 @@ use crate::base::replace;
 const SHARE: usize = 4;
 const NAME: &str = "%Y-%m-%dT%H%M%S%.3fZ";
 
+#[derive(Clone)]
 pub(super) struct History {
     pub(super) directory: PathBuf,
     pub(super) extension: &'static str,
+}
+
+/// Adds one state at a time. Unless somebody waits for it, the copy of a large database holds nothing up.
+#[derive(Default)]
+pub(super) struct Keeper(Option<JoinHandle<()>>);
+
+impl Keeper {
+    pub(super) fn is_busy(&self) -> bool {
+        self.0.as_ref().is_some_and(|thread| !thread.is_finished())
+    }
+
+    /// A history without room must not stop the copying.
+    pub(super) fn begin(&mut self, history: History, snapshot: Arc<Snapshot>, since_unix_ms: u64) {
+        self.wait();
+        let directory = history.directory.clone();
+        let report = move |error: io::Error| {
+            tracing::debug!(directory = %directory.display(), %error, "cannot keep an earlier state");
+        };
+        let (thread, in_thread) = (thread::Builder::new().name("stead-history".into()), report.clone());
+        let keep = move || history.keep(&snapshot, since_unix_ms).unwrap_or_else(in_thread);
+        self.0 = thread.spawn(keep).map_err(report).ok();
+    }
+
+    pub(super) fn wait(&mut self) {
+        self.0.take().map(JoinHandle::join);
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.wait();
+    }
 }
 
 impl History {

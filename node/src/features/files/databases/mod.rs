@@ -5,20 +5,28 @@
 mod copy;
 mod database;
 mod history;
+mod patch;
 mod redis;
 mod snapshot;
+mod spares;
 mod sqlite;
+mod tail;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod wal;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
 use stead_proto::features::files::handover::{Round, Sending};
-use stead_proto::features::files::sqlite::{Brake as Braking, Facts, Live, Origin, Silence, Step, Version};
+use stead_proto::features::files::sqlite::{
+    Brake as Braking, Facts, Live, Origin, PAGES_SINCE, Silence, Step, Version,
+};
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Observation;
 use tokio::runtime::Runtime;
@@ -28,36 +36,21 @@ use super::job::{Job, PATIENCE, silence_text};
 use super::messages::{Answer, Question};
 use crate::base::clock;
 use copy::LocalCopy;
+use database::Database;
 pub(super) use database::archive_script;
-use database::{Beside, Database};
-use snapshot::Snapshot;
+pub(super) use transfer::Offer;
+use transfer::Unit;
 
-/// Each snapshot reads and writes the whole database. It is followed by a pause so many times as long.
+/// A round may read and write the whole database. It is followed by a pause so many times as long.
 const PAUSE_PER_WORK: u32 = 4;
+/// Harmless changes from SQLite's log begin the next round after one part in so many of the usual pause.
+const HASTE: u32 = 10;
 /// Agents that have started are connected by then.
 const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
 /// A new holder whose snapshot was the latest this recently lacks only the old one's last changes.
 const CURRENT_FOR: Duration = Duration::from_secs(60);
-/// A fetch may take this long, and a second for each block.
-const FETCH_GRACE: Duration = Duration::from_secs(30);
-
 /// How often the time of a snapshot that is still the latest is renewed.
 const TOUCH_EVERY: Duration = Duration::from_secs(60);
-
-/// What the peers are told.
-#[derive(Default)]
-pub(super) struct Offer(Mutex<Offered>);
-
-#[derive(Default)]
-struct Offered {
-    /// When the database was last looked at. `None` while it is not usable.
-    looked_at: Option<Instant>,
-    own: Option<(Version, Arc<Snapshot>)>,
-    /// The snapshot that each peer is fetching, which a newer one must not interrupt.
-    fetching: BTreeMap<NodeId, Arc<Snapshot>>,
-    /// Whether a holder waits for the next round.
-    is_hurried: bool,
-}
 
 #[derive(Clone, Copy, Default)]
 struct Peer {
@@ -77,40 +70,6 @@ struct Copying<'a> {
     current_at: Option<Instant>,
     brake: Brake,
     sending: Option<Sending>,
-}
-
-impl Offer {
-    pub(super) fn answer(&self, peer: NodeId, question: &Question) -> Answer {
-        let mut offered = self.lock();
-        let Some(looked_at) = offered.looked_at else { return Answer::Unready };
-        match (question, offered.own.clone()) {
-            (Question::Version | Question::Hurry, own) => {
-                offered.fetching.remove(&peer);
-                offered.is_hurried |= matches!(question, Question::Hurry);
-                let age_ms = looked_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX);
-                Answer::Version { version: own.map(|(version, _)| version), age_ms }
-            }
-            (Question::Snapshot, Some((version, own))) => {
-                offered.fetching.insert(peer, own.clone());
-                Answer::Snapshot { version, bytes: own.bytes, hashes: own.hashes.clone() }
-            }
-            (Question::Blocks { first, count }, _) => {
-                let snapshot = offered.fetching.get(&peer).cloned();
-                drop(offered);
-                snapshot
-                    .and_then(|snapshot| snapshot.read(*first, *count).ok())
-                    .map_or(Answer::Unready, Answer::Data)
-            }
-            (
-                Question::Snapshot | Question::Changes(_) | Question::Read { .. } | Question::ReadMany(_),
-                _,
-            ) => Answer::Unready,
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Offered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Ends when the settings change, or the agent ends.
@@ -154,7 +113,12 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             ..FilesSeen::default()
         });
         job.report(seen, &mut problem);
-        let is_urgent = || job.handover().is_some() || offer.lock().is_hurried;
+        let earliest = Instant::now() + begun.elapsed().clamp(job.half() / HASTE, job.half());
+        let is_urgent = || {
+            job.handover().is_some()
+                || offer.lock().is_hurried
+                || (Instant::now() >= earliest && copy.as_mut().is_some_and(|copy| copying.has_news(copy)))
+        };
         job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK), is_urgent);
     }
 }
@@ -208,16 +172,19 @@ impl Copying<'_> {
             },
         };
         let (step, all_answer) = (facts.decide(), silent.is_empty());
-        let fetch = |copy: &LocalCopy, peer: NodeId| {
-            self.fetch(copy, peer)
+        let (unit, is_news) = (self.unit(), copy.has_harmless_changes() && matches!(step, Step::Publish(_)));
+        let fetch = |copy: &mut LocalCopy, peer: NodeId| {
+            transfer::fetch(copy, unit, |question| self.job.ask(self.runtime, peer, question))
                 .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(peer))))
         };
         match &step {
             Step::Wait | Step::Stray => {}
             Step::Publish(version) => copy.publish(version.clone())?,
-            Step::Take(peer) => copy.take(self.runtime, fetch(copy, *peer)?, self.origin)?,
+            Step::Take(peer) => {
+                fetch(copy, *peer).and_then(|its| copy.take(self.runtime, its, self.origin))?
+            }
             Step::Recover => copy.recover(self.runtime)?,
-            Step::Follow(peer) => copy.follow(fetch(copy, *peer)?)?,
+            Step::Follow(peer) => fetch(copy, *peer).and_then(|its| copy.follow(its))?,
         }
         if copy.live == Live::Same {
             (self.brake.now.is_held, self.brake.now.file) = (false, copy.database.identity());
@@ -240,6 +207,9 @@ impl Copying<'_> {
         let mut offered = self.offer.lock();
         (offered.looked_at, offered.own) = (Some(looked_at), copy.own.clone());
         drop(offered);
+        if is_news && unit == Unit::Pages && self.sending.is_none() {
+            self.job.hurry_peers();
+        }
         self.send(copy, looked_on_clock, has_changed);
         for (node, (version, age)) in answers {
             if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
@@ -247,6 +217,20 @@ impl Copying<'_> {
             }
         }
         Ok(self.seen(copy, &step))
+    }
+
+    /// Whether the holder has harmless changes in SQLite's log. Any others wait for the usual time, so that the brake sees
+    /// the whole of a mistake. An error comes again in the next round.
+    fn has_news(&self, copy: &mut LocalCopy) -> bool {
+        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
+        holder.is_some_and(|(holder, _)| holder == self.job.context.me)
+            && copy.live == Live::Same
+            && copy.look_at_log().is_ok_and(|_| copy.has_harmless_changes())
+    }
+
+    fn unit(&self) -> Unit {
+        let has_pages = self.job.spec.is_sqlite() && self.job.context.states.borrow().version >= PAGES_SINCE;
+        if has_pages { Unit::Pages } else { Unit::Blocks }
     }
 
     /// In a handover: has the successor fetch the snapshot, and tells the core once it has the last one.
@@ -333,26 +317,6 @@ impl Copying<'_> {
             }
         }
         answers
-    }
-
-    fn fetch(&self, copy: &LocalCopy, peer: NodeId) -> io::Result<(Version, Snapshot)> {
-        let (begun, lost) = (Instant::now(), || io::Error::other("it has stopped answering"));
-        let Some(Answer::Snapshot { version, bytes, hashes }) =
-            self.job.ask(self.runtime, peer, Question::Snapshot)
-        else {
-            return Err(lost());
-        };
-        if !version.is_plausible(copy.version()) {
-            return Err(io::Error::other("its version is impossible"));
-        }
-        let read = |first, count| {
-            let is_in_time = begun.elapsed() < FETCH_GRACE + Duration::from_secs(first);
-            let answer =
-                self.job.ask(self.runtime, peer, Question::Blocks { first, count }).filter(|_| is_in_time);
-            if let Some(Answer::Data(data)) = answer { Ok(data) } else { Err(lost()) }
-        };
-        let file = copy.database.tree.create(&copy.database.beside(Beside::Fetched))?;
-        Ok((version, Snapshot::fetch(file, bytes, hashes, copy.own.as_ref().map(|(_, own)| &**own), read)?))
     }
 
     fn seen(&self, copy: &LocalCopy, step: &Step) -> FilesSeen {

@@ -257,7 +257,7 @@ mod tests {
         }
         ["old.aof", "users.acl"].iter().for_each(|file| fs::write(target.path().join(file), "").unwrap());
         let digest = |directory| match redis(directory).look(ARCHIVE).unwrap() {
-            Look::Copied(snapshot) => snapshot.digest(),
+            Look::Copied(snapshot) => snapshot.digest,
             other @ (Look::Missing | Look::Unchanged) => panic!("{other:?}"),
         };
         let sent = digest(source.path());

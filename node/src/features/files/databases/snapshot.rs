@@ -1,14 +1,16 @@
-//! A consistent copy of a database, as blocks with hashes, and its transfer.
+//! A consistent copy of a database, as blocks with hashes, and how one is made from another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
 use stead_proto::limits::SQLITE_BYTES_MAX;
 
+use super::patch::{HEADER_BYTES, Patch, field, page_bytes};
 use crate::base::disk::ensure_room;
+use crate::features::files::tree::length;
 
 /// The hashes of the largest database fit into one frame.
 const BLOCK_BYTES: u64 = 64 * 1024;
@@ -16,6 +18,11 @@ const BLOCK_BYTES: u64 = 64 * 1024;
 const BLOCKS_PER_READ_MAX: usize = 8;
 /// The counters and versions in the header (SQLite, "Database File Format"), which differ between equal copies.
 const COUNTERS: [std::ops::Range<usize>; 4] = [18..20, 24..28, 40..44, 92..100];
+/// The start of the header, which says how pages are laid out.
+const KIND_BYTES: usize = 24;
+const PAGE_COUNT_AT: usize = 28;
+/// A peer that has missed more snapshots than this fetches blocks instead of pages.
+const STEPS_MAX: usize = 256;
 
 pub(super) type Hash = [u8; 32];
 
@@ -24,6 +31,10 @@ pub(super) struct Snapshot {
     pub(super) file: File,
     pub(super) bytes: u64,
     pub(super) hashes: Vec<Hash>,
+    /// Equal for equal databases.
+    pub(super) digest: Hash,
+    /// The snapshots before it, the latest first: the digest of each, and the pages that its successor has changed.
+    steps: Vec<Arc<(Hash, Vec<u32>)>>,
 }
 
 /// The result of a look at the application's data.
@@ -37,45 +48,117 @@ pub(super) enum Look {
 
 impl Snapshot {
     pub(super) fn of(file: File) -> io::Result<Self> {
-        let mut snapshot = Self { bytes: checked(file.metadata()?.len())?, file, hashes: Vec::new() };
-        let blocks =
-            (0..snapshot.bytes.div_ceil(BLOCK_BYTES)).map(|block| Ok(hash(block, &snapshot.read(block, 1)?)));
-        snapshot.hashes = blocks.collect::<io::Result<_>>()?;
+        let bytes = checked(file.metadata()?.len())?;
+        let mut snapshot =
+            Self { file, bytes, hashes: Vec::new(), digest: Hash::default(), steps: Vec::new() };
+        snapshot.hash_again(0..bytes.div_ceil(BLOCK_BYTES))?;
         Ok(snapshot)
     }
 
-    /// Fills `file`. Blocks that `own` has are taken from there, and `read` fetches the others like [`Self::read`].
+    /// Turns this file into another snapshot. Blocks that it or `own` has are used, and `read` fetches the others like [`Self::read`].
     pub(super) fn fetch(
-        mut file: File,
+        mut self,
         bytes: u64,
-        hashes: Vec<Hash>,
+        hashes: &[Hash],
         own: Option<&Self>,
         read: impl Fn(u64, u8) -> io::Result<Vec<u8>>,
     ) -> io::Result<Self> {
         let damaged = || io::Error::other("its snapshot arrived damaged");
-        ensure_room(&file, checked(bytes)?.saturating_mul(2))?;
-        let known: BTreeMap<&Hash, u64> = own.iter().flat_map(|own| own.hashes.iter().zip(0..)).collect();
-        let mut block = 0;
-        for run in hashes.chunk_by(|one, next| !known.contains_key(one) && !known.contains_key(next)) {
-            for wanted in run.chunks(BLOCKS_PER_READ_MAX) {
-                let count = u8::try_from(wanted.len()).map_err(io::Error::other)?;
-                let data = match own.zip(wanted.first().and_then(|first| known.get(first))) {
-                    Some((own, at)) => own.read(*at, 1)?,
-                    None => read(block, count)?,
-                };
-                let blocks = data.chunks(usize::try_from(BLOCK_BYTES).map_err(io::Error::other)?);
-                let is_in_place = u64::try_from(data.len())
-                    .is_ok_and(|length| Some(length) == length_of(bytes, block, count));
-                if !is_in_place
-                    || !blocks.zip(block..).map(|(data, block)| hash(block, data)).eq(wanted.iter().copied())
-                {
-                    return Err(damaged());
-                }
-                file.write_all(&data)?;
-                block += u64::from(count);
-            }
+        if u64::try_from(hashes.len()) != Ok(checked(bytes)?.div_ceil(BLOCK_BYTES)) {
+            return Err(damaged());
         }
-        (block == bytes.div_ceil(BLOCK_BYTES)).then_some(Self { file, bytes, hashes }).ok_or_else(damaged)
+        self.resize(bytes)?;
+        let missing = Vec::from_iter(self.blocks_that_differ(hashes));
+        let wanted = BTreeSet::from_iter(missing.iter().map(|(_, hash)| *hash));
+        let all = own.iter().flat_map(|own| own.hashes.iter().zip(0..));
+        let known: BTreeMap<_, u64> = all.filter(|(hash, _)| wanted.contains(hash)).collect();
+        let is_run = |(one, its): &(u64, _), (next, nexts): &(u64, _)| {
+            one + 1 == *next && !known.contains_key(its) && !known.contains_key(nexts)
+        };
+        for run in missing.chunk_by(is_run).flat_map(|run| run.chunks(BLOCKS_PER_READ_MAX)) {
+            let (Some(&(block, first)), Ok(count)) = (run.first(), u8::try_from(run.len())) else { continue };
+            let data = match own.zip(known.get(&first)) {
+                Some((own, at)) => own.read(*at, 1)?,
+                None => read(block, count)?,
+            };
+            let blocks = data.chunks(usize::try_from(BLOCK_BYTES).map_err(io::Error::other)?);
+            if Some(length(&data)) != length_of(bytes, block, count)
+                || !blocks.zip(run).all(|(data, (block, wanted))| hash(*block, data) == **wanted)
+            {
+                return Err(damaged());
+            }
+            self.file.write_all_at(&data, block * BLOCK_BYTES)?;
+        }
+        self.hashes = hashes.into();
+        self.hash_again([]).map(|()| self)
+    }
+
+    /// Turns this file into `base` with a patch.
+    pub(super) fn patch(self, base: &Self, patch: &Patch) -> io::Result<Self> {
+        let mut next =
+            self.fetch(base.bytes, &base.hashes, Some(base), |first, count| base.read(first, count))?;
+        next.resize(checked(patch.bytes)?)?;
+        let mut blocks = BTreeSet::new();
+        if patch.bytes != base.bytes {
+            blocks.extend(patch.bytes.min(base.bytes) / BLOCK_BYTES..patch.bytes.div_ceil(BLOCK_BYTES));
+        }
+        for (number, page) in &patch.pages {
+            let at = u64::from(*number) * length(page);
+            if Some(length(page)) != base.page_bytes() || at + length(page) > patch.bytes {
+                return Err(io::Error::other("a changed page does not fit the database"));
+            }
+            next.file.write_all_at(page, at)?;
+            blocks.insert(at / BLOCK_BYTES);
+        }
+        next.hash_again(blocks).map(|()| next)
+    }
+
+    /// What turns `old` into this. It always has the first page. `None` if it is too large, or the two are not the same kind of SQLite database.
+    pub(super) fn patch_from(&self, old: &Self) -> Option<Patch> {
+        let (page_bytes, first) = (self.page_bytes()?, self.page(0));
+        let kind = |header: &[u8]| field::<KIND_BYTES>(&without_counters(header), 0);
+        // With a wrong header, SQLite could not even open the database to restore it.
+        let bytes = u64::from(u32::from_be_bytes(field(&first, PAGE_COUNT_AT))) * page_bytes;
+        (kind(&first) == kind(&old.page(0)) && bytes == self.bytes).then_some(())?;
+        let mut patch = Patch { bytes: self.bytes, pages: [(0, first)].into() };
+        for (block, _) in old.blocks_that_differ(&self.hashes) {
+            let (data, before) = (self.read(block, 1).ok()?, old.read(block, 1).unwrap_or_default());
+            let mut before = before.chunks(page_bytes.try_into().ok()?);
+            let numbers = u32::try_from(block * BLOCK_BYTES / page_bytes).ok()?..;
+            let pages = numbers.zip(data.chunks(page_bytes.try_into().ok()?));
+            patch.pages.extend(
+                pages.filter(|(_, page)| Some(*page) != before.next()).map(|(at, page)| (at, page.into())),
+            );
+            (!patch.is_too_large()).then_some(())?;
+        }
+        Some(patch)
+    }
+
+    /// Remembers that it has come after `old`.
+    pub(super) fn follow(&mut self, old: &Self) {
+        if let Some(patch) = self.patch_from(old) {
+            let last = Arc::new((old.digest, patch.pages.into_keys().collect()));
+            self.steps = [last].into_iter().chain(old.steps.iter().cloned()).take(STEPS_MAX).collect();
+        }
+    }
+
+    /// The pages that may differ from those of an earlier snapshot, if it remembers that.
+    pub(super) fn pages_since(&self, digest: &Hash) -> Option<BTreeSet<u32>> {
+        let count = if *digest == self.digest {
+            0
+        } else {
+            self.steps.iter().position(|step| step.0 == *digest)? + 1
+        };
+        let pages = u32::try_from(self.bytes / self.page_bytes()?).ok()?;
+        let all = self.steps.iter().take(count).flat_map(|step| &step.1);
+        Some(all.copied().filter(|number| *number < pages).collect())
+    }
+
+    /// Empty if there is no such page.
+    pub(super) fn page(&self, number: u32) -> Vec<u8> {
+        let bytes = self.page_bytes().unwrap_or_default();
+        let mut page = vec![0; bytes.try_into().unwrap_or_default()];
+        self.file.read_exact_at(&mut page, u64::from(number) * bytes).map_or(Vec::new(), |()| page)
     }
 
     /// At most `count` blocks from the number `first` on.
@@ -87,9 +170,39 @@ impl Snapshot {
         self.file.read_exact_at(&mut data, first * BLOCK_BYTES).map(|()| data)
     }
 
-    /// Equal for equal databases.
-    pub(super) fn digest(&self) -> Hash {
-        Sha256::digest(self.hashes.as_flattened()).into()
+    fn page_bytes(&self) -> Option<u64> {
+        let mut header = [0; HEADER_BYTES];
+        self.file.read_exact_at(&mut header, 0).ok().and_then(|()| page_bytes(&header))
+    }
+
+    fn blocks_that_differ<'a>(&self, hashes: &'a [Hash]) -> impl Iterator<Item = (u64, &'a Hash)> {
+        let mut own = self.hashes.iter();
+        (0..).zip(hashes).filter(move |(_, hash)| Some(*hash) != own.next())
+    }
+
+    fn resize(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes > self.bytes {
+            ensure_room(&self.file, bytes - self.bytes)?;
+        }
+        // The hash of a block that changes its length is no longer its hash.
+        if bytes != self.bytes {
+            self.hashes.truncate((bytes.min(self.bytes) / BLOCK_BYTES).try_into().unwrap_or_default());
+        }
+        self.bytes = bytes;
+        self.file.set_len(bytes)
+    }
+
+    /// Renews the hashes of these blocks, which include all that have none, in rising order. Then it renews the digest.
+    fn hash_again(&mut self, blocks: impl IntoIterator<Item = u64>) -> io::Result<()> {
+        for block in blocks {
+            let new = hash(block, &self.read(block, 1)?);
+            match self.hashes.get_mut(usize::try_from(block).map_err(io::Error::other)?) {
+                Some(old) => *old = new,
+                None => self.hashes.push(new),
+            }
+        }
+        (self.digest, self.steps) = (sha256(self.hashes.as_flattened()), Vec::new());
+        Ok(())
     }
 }
 
@@ -105,18 +218,27 @@ fn length_of(bytes: u64, first: u64, count: u8) -> Option<u64> {
 }
 
 fn hash(block: u64, data: &[u8]) -> Hash {
-    let mut data = data.to_vec();
-    for counter in COUNTERS.into_iter().filter(|_| block == 0) {
-        data.get_mut(counter).unwrap_or_default().fill(0);
+    if block == 0 { sha256(&without_counters(data)) } else { sha256(data) }
+}
+
+fn without_counters(start: &[u8]) -> Vec<u8> {
+    let mut start = start.to_vec();
+    for counter in COUNTERS {
+        start.get_mut(counter).unwrap_or_default().fill(0);
     }
-    // Unlike `sha2`, it has assembly for processors without SHA instructions.
-    ring::digest::digest(&ring::digest::SHA256, &data).as_ref().try_into().expect("SHA-256 has 32 bytes")
+    start
+}
+
+/// Unlike `sha2`, `ring` has assembly for processors without SHA instructions.
+fn sha256(data: &[u8]) -> Hash {
+    ring::digest::digest(&ring::digest::SHA256, data).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::cell::Cell;
+    use std::io::Write as _;
 
     #[test]
     fn only_changed_blocks_travel_and_wrong_ones_are_refused() {
@@ -126,11 +248,11 @@ mod tests {
         data.push(1);
         let (new, travelled) = (snapshot(&data), Cell::new(0));
         let fetch = |bytes, read: &dyn Fn(u64, u8) -> io::Result<Vec<u8>>| {
-            Snapshot::fetch(tempfile::tempfile().unwrap(), bytes, new.hashes.clone(), Some(&old), read)
+            snapshot(&[]).fetch(bytes, &new.hashes, Some(&old), read)
         };
         let counted =
             |first, count| new.read(first, count).inspect(|_| travelled.set(travelled.get() + count));
-        assert_eq!(Snapshot::of(fetch(new.bytes, &counted).unwrap().file).unwrap().digest(), new.digest());
+        assert_eq!(Snapshot::of(fetch(new.bytes, &counted).unwrap().file).unwrap().digest, new.digest);
         assert_eq!(travelled.get(), 11);
         assert!(fetch(new.bytes, &|first, count| old.read(first, count)).is_err());
         assert!(

@@ -1,29 +1,36 @@
 //! Reads and replaces a SQLite database, by SQLite's own `sqlite3` with the rights of the directory's owner.
 //!
-//! **Invariant.** The database is read and replaced only in transactions of SQLite's backup interface, so the
+//! **Invariant.** The database is copied and changed only under SQLite's own locks, so the
 //! application may keep it open. No session stays open: the last one to close folds the `-wal` file back, and only then may
 //! an operator copy or replace the file.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::brake::Contents;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use super::patch::Patch;
 use super::snapshot::{Look, Snapshot, checked};
-use crate::base::clock;
+use super::tail::Tail;
+use super::wal;
 use crate::base::disk::{Stamp, ensure_room};
 use crate::features::database::Session;
 use crate::features::files::tree::Tree;
 
 /// For copying the largest database on a slow disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(300);
-/// The part of the `-shm` file that changes with each commit (SQLite, "WAL-mode File Format").
-const WAL_INDEX_HEADER_BYTES: u64 = 48;
+/// Damage to the file shows only in a whole copy. A database that changes gets one after so many times the length of the last.
+const PAUSE_PER_COPY: u32 = 1_000;
+const COPY_PAUSE_MIN: Duration = Duration::from_secs(60);
+/// The versions in the file's header if it has a write-ahead log, and the number that tells connections of a new schema.
+const HAS_LOG: (usize, [u8; 2]) = (18, [2, 2]);
+const SCHEMA_VERSION_AT: usize = 40;
 /// Tables whose names need no escaping. A name is text from the application, or from another server.
 const TABLES: &str =
     "select name from sqlite_master where type = 'table' and rootpage > 0 and name not glob 'sqlite_*'
@@ -33,18 +40,8 @@ pub(super) struct Sqlite {
     tree: Arc<Tree>,
     directory: String,
     name: String,
-    /// As it was before the last copy. `None` if it must be copied again.
-    copied: Option<Written>,
-}
-
-/// What changes when somebody writes to a database.
-#[derive(PartialEq, Eq)]
-struct Written {
-    file: Stamp,
-    /// The log of a database that nobody has open comes and goes with each reader, and is empty.
-    log: Option<Stamp>,
-    /// A commit is in the log some time before it is visible.
-    log_index: Vec<u8>,
+    /// From the last whole copy on, and with the time for the next.
+    tail: Option<(Tail, Instant)>,
 }
 
 /// How much of a snapshot is examined.
@@ -63,7 +60,7 @@ pub(super) struct Connection<'a> {
 
 impl Sqlite {
     pub(super) fn new(tree: Arc<Tree>, directory: &str, name: &str) -> Self {
-        Self { tree, directory: directory.into(), name: name.into(), copied: None }
+        Self { tree, directory: directory.into(), name: name.into(), tail: None }
     }
 
     /// `None` if it is missing or empty.
@@ -72,19 +69,24 @@ impl Sqlite {
         Ok(self.tree.read(&path)?.filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)))
     }
 
-    /// Copies the database to `target`, unless nobody has written since the last copy.
+    /// What was written since the last call or copy. `None` if that takes a whole copy.
+    pub(super) fn changes(&mut self) -> Option<Patch> {
+        let (tail, copy_at) = self.tail.take()?;
+        let patch = tail.take().filter(|patch| patch.pages.is_empty() || Instant::now() < copy_at)?;
+        self.tail = Some((tail, copy_at));
+        Some(patch)
+    }
+
+    /// Makes the next look a whole copy.
+    pub(super) fn forget(&mut self) {
+        self.tail = None;
+    }
+
+    /// Copies the whole database to `target`.
     pub(super) fn look(&mut self, runtime: &Runtime, target: &str) -> io::Result<Look> {
-        let Some(file) = &self.file()? else {
-            self.copied = None;
-            return Ok(Look::Missing);
-        };
-        let written = self.written(file)?;
-        if self.copied.as_ref() == Some(&written) {
-            return Ok(Look::Unchanged);
-        }
-        let now = clock::unix_ms();
-        let is_settled = written.file.is_settled(now) && written.log.is_none_or(|log| log.is_settled(now));
-        self.copied = None;
+        self.forget();
+        let Some(file) = &self.file()? else { return Ok(Look::Missing) };
+        let (begun, tail) = (Instant::now(), Tail::begin(self.tree.clone(), &self.name));
         ensure_room(file, checked(file.metadata()?.len())?)?;
         let copy = self.tree.create(target)?;
         // Without a transaction, each commit of the application would make the copy begin again. The pragma begins it
@@ -92,7 +94,7 @@ impl Sqlite {
         self.connect(runtime)?
             .query(&format!("begin; pragma schema_version;\n.backup --async {target}\ncommit"))?;
         let copy = Snapshot::of(copy)?;
-        self.copied = Some(written).filter(|_| is_settled);
+        self.tail = Some((tail, begun + COPY_PAUSE_MIN.max(begun.elapsed() * PAUSE_PER_COPY)));
         Ok(Look::Copied(copy))
     }
 
@@ -136,17 +138,40 @@ impl Sqlite {
 
     /// Replaces the content with that of a file beside it.
     pub(super) fn replace(&mut self, runtime: &Runtime, with: &str) -> io::Result<()> {
-        self.copied = None;
+        self.forget();
         self.connect(runtime)?.query(&format!(".restore {with}\nselect 1")).map(drop)
     }
 
-    fn written(&self, file: &File) -> io::Result<Written> {
-        let log = self.tree.read_own(&format!("{}-wal", self.name)).map(|log| log.metadata()).transpose()?;
-        let (log, mut log_index) = (log.filter(|log| log.len() > 0), Vec::new());
-        if let Some(index) = log.as_ref().and_then(|_| self.tree.read_own(&format!("{}-shm", self.name))) {
-            index.take(WAL_INDEX_HEADER_BYTES).read_to_end(&mut log_index)?;
+    /// Commits a patch to a database that has a write-ahead log, and returns `false` for any other. Nothing may have been written
+    /// since the state for which the patch was made.
+    pub(super) fn apply(&self, mut lock: Connection<'_>, mut patch: Patch) -> io::Result<bool> {
+        let (open, (versions_at, versions)) =
+            (|end| self.tree.edit_own(&format!("{}{end}", self.name)), HAS_LOG);
+        let mut found = [0; 2];
+        self.file()?
+            .map(|file| file.read_exact_at(&mut found, versions_at.try_into().unwrap_or_default()))
+            .transpose()?;
+        let (Some((tail, _)), Some(log), Some(index), Some(first), true) =
+            (&self.tail, open("-wal"), open("-shm"), patch.pages.get_mut(&0), found == versions)
+        else {
+            return Ok(false);
+        };
+        let schema: i32 = lock.query("pragma schema_version")?.parse().map_err(io::Error::other)?;
+        first.splice(versions_at..versions_at + 2, versions);
+        first.splice(SCHEMA_VERSION_AT..SCHEMA_VERSION_AT + 4, schema.wrapping_add(1).to_be_bytes());
+        let mut reader = tail.lock();
+        wal::commit(&log, &index, &patch)?;
+        lock.query("commit; pragma schema_version")?;
+        reader.read();
+        drop(reader);
+        // Only a writer of SQLite's own begins a log again. The tail must see the file at rest before the log is emptied. If a
+        // reader is in the way, the next patch does this.
+        if lock.query(".timeout 0\npragma wal_checkpoint(passive)").is_ok() {
+            std::thread::sleep(Stamp::SETTLES_AFTER);
+            tail.lock().read();
+            let _ = lock.query("pragma wal_checkpoint(truncate)");
         }
-        Ok(Written { file: Stamp::of(&file.metadata()?), log: log.as_ref().map(Stamp::of), log_index })
+        Ok(true)
     }
 
     fn connect<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {

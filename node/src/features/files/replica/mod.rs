@@ -148,7 +148,9 @@ impl Replica {
                 self.is_hurried.store(true, Ordering::Relaxed);
                 Answer::Data(Vec::new())
             }
-            Question::Version | Question::Snapshot | Question::Blocks { .. } => Answer::Unready,
+            Question::Version | Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. } => {
+                Answer::Unready
+            }
         }
     }
 
