@@ -1,4 +1,4 @@
-//! A machine that boots the kernel of its own image. QEMU emulates it in software, so it needs no KVM, and is slow.
+//! A machine with 512 MiB that boots the kernel of its own image. QEMU emulates it in software, so it needs no KVM, and is slow.
 //!
 //! It has no [`crate::machine::Shell`]: the laptop reaches it by ssh.
 
@@ -12,10 +12,11 @@ const BOOT: &str = r#"
     echo '/dev/vda / ext4 defaults 0 0' > "$ROOT/etc/fstab"
     printf '%s\n' nf_tables nft_ct nft_limit nft_reject_inet nft_socket nft_tproxy nft_synproxy sch_ingress cls_bpf > "$ROOT/etc/modules"
     mkfs.ext4 -q -d "$ROOT" "$ROOT.disk" 8G
+    ip link del "p$N" 2> /dev/null || true
     ip tuntap add "p$N" mode tap
     ip addr add "10.90.$N.1/24" dev "p$N"
     ip link set "p$N" up
-    qemu-system-x86_64 -daemonize -display none -accel tcg -cpu Nehalem -smp 2 -m 1024 -serial "file:$ROOT.console" \
+    qemu-system-x86_64 -daemonize -display none -accel tcg -cpu Nehalem -smp 2 -m 512 -serial "file:$ROOT.console" \
         -kernel "$ROOT/vmlinuz" -initrd "$ROOT/initrd.img" -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet' \
         -drive "file=$ROOT.disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
         -nic "tap,ifname=p$N,script=no,downscript=no,model=virtio-net-pci""#;

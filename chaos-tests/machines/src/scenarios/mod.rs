@@ -11,6 +11,7 @@ mod outages;
 mod protect;
 mod recovery;
 mod release;
+mod small_server;
 mod sqlite;
 mod standby;
 mod stock_kernel;
@@ -315,6 +316,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         images: &[laptop::IMAGE, stock_kernel::IMAGE, SERVER],
         needs: &["qemu-system-x86_64", "mkfs.ext4"],
         play: stock_kernel::play,
+    },
+    Scenario {
+        name: "small-server",
+        about: "A server with 512 MiB copies and backs up three kinds of data, and takes over",
+        on: &[Debian::Bookworm],
+        images: &[laptop::IMAGE, small_server::SITE.image, SERVER],
+        needs: &["qemu-system-x86_64", "mkfs.ext4"],
+        play: small_server::play,
     },
 ];
 

@@ -10,7 +10,7 @@ use anyhow::ensure;
 pub(super) const IMAGE: Image = Image::with("kernel", "nginx linux-image-cloud-amd64 ifupdown");
 
 /// An emulated processor is too slow for the default lease.
-const SLOW_LEASE: (&str, &str) = ("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n");
+pub(super) const SLOW_LEASE: (&str, &str) = ("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n");
 
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let laptop = Laptop::boot(world)?;

@@ -122,9 +122,9 @@ impl Checksum {
 
 impl Commits {
     /// Reads on from `place` as long as the frames are valid, and until the log has `frames_max`. Returns the place after
-    /// the last commit, or `None` if the changes are too many.
+    /// the last commit, or `None` if the changes are too many, or the index is wrong.
     pub(super) fn read(&mut self, log: &File, mut place: Place, frames_max: u32) -> Option<Place> {
-        let mut frame = vec![0; FRAME_HEADER_BYTES + usize::try_from(place.page_bytes).ok()?];
+        let mut frame = vec![0; FRAME_HEADER_BYTES + usize::try_from(place.page_bytes).ok().filter(|bytes| *bytes > 0)?];
         let (mut next, mut open) = (place, Patch::default());
         while next.frames < frames_max && log.read_exact_at(&mut frame, next.offset()).is_ok() {
             let (header, page) = frame.split_at(FRAME_HEADER_BYTES);

@@ -21,6 +21,9 @@ const ROUND_TRIP_MS: u64 = 20;
 const COPY_MAX: Duration = Duration::from_secs(45);
 const WATCH: Duration = Duration::from_secs(20);
 const SLOW_MAX: Duration = Duration::from_secs(240);
+const CAUGHT_UP_FOR: Duration = Duration::from_secs(10);
+const CATCH_UP_MAX: Duration = Duration::from_secs(90);
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) fn first_copy(bench: &mut Bench<'_>, uploads: Uploads) -> Result<()> {
     let mut lab = begin(bench)?;
@@ -104,23 +107,32 @@ pub(super) fn sqlite(bench: &mut Bench<'_>) -> Result<()> {
     let now_ms = "cast((julianday() - 2440587.5) * 86400000 as integer)";
     let writes = format!("while sleep 0.1; do echo 'insert into times values ({now_ms});'; done | {sql}");
     let mut writer = lab.server(0)?.command(&writes)?.stderr(Stdio::null()).spawn()?;
-    let mut behind_ms = || {
-        Ok(lab
-            .server(1)?
-            .shell(&format!("{sql} 'select {now_ms} - max(ms) from times'"))?
-            .parse::<u64>()
-            .ok())
+    let behind_ms = |lab: &mut DatabaseLab| {
+        let ms = lab.server(1)?.shell(&format!("{sql} 'select {now_ms} - max(ms) from times'"))?;
+        anyhow::Ok(ms.parse().unwrap_or(u64::MAX))
     };
-    until(SLOW_MAX, || behind_ms().map(|ms| ms.is_some()))?;
-    let (end, mut worst_ms) = (Instant::now() + 2 * WATCH, 0);
-    until(SLOW_MAX, || {
-        worst_ms = worst_ms.max(behind_ms()?.context("the copy is empty")?);
-        std::thread::sleep(Duration::from_millis(100));
-        Ok(Instant::now() > end)
-    })?;
+    // The first copies are whole, and each server makes its spare files. A build that copies only so never catches up.
+    let (begun, mut late_at) = (Instant::now(), Instant::now());
+    while late_at.elapsed() < CAUGHT_UP_FOR && begun.elapsed() < CATCH_UP_MAX {
+        std::thread::sleep(ASK_EVERY);
+        if behind_ms(&mut lab)? > 2_000 {
+            late_at = Instant::now();
+        }
+    }
+    until(SLOW_MAX, || Ok(behind_ms(&mut lab)? < u64::MAX))?;
+    let (begun, before, mut all_ms) = (Instant::now(), footprint(&mut lab, Part::Agent)?, Vec::new());
+    while begun.elapsed() < 2 * WATCH {
+        all_ms.push(behind_ms(&mut lab)?);
+        std::thread::sleep(ASK_EVERY);
+    }
+    let (after, seconds) = (footprint(&mut lab, Part::Agent)?, begun.elapsed().as_secs_f64());
+    let (count, mut all) = (all_ms.len(), all_ms.into_iter().map(Duration::from_millis));
+    let figure = repeat(count, || all.next().context("a figure is missing"))?;
+    bench.set("SQLite of 1 GB with ten commits a second, at 20 ms: the copy is behind by", figure);
+    let (percent, sent) = ((after.cpu_s - before.cpu_s) * 100.0, (after.sent - before.sent) / 1_000.0);
     bench.set(
-        "SQLite of 1 GB with a steady writer, at 20 ms: the copy is behind by up to",
-        format!("{:.1?}", Duration::from_millis(worst_ms)),
+        "the holder's agent meanwhile: share of a core; sent",
+        format!("{:.0} %; {:.0} kB/s", percent / seconds, sent / seconds),
     );
     lab.end()?;
     Ok(writer.wait().map(drop)?)

@@ -18,7 +18,9 @@ use tempfile::TempDir;
 use super::{Bench, network, repeat};
 
 const RUNS: usize = 5;
-/// Each agent has measured the network by then.
+/// An agent that has started asks for the usual lease until then.
+const LEARN: Span = Span::from_ms(5_000);
+/// The lease has its length again by then.
 const SETTLE: Span = Span::from_ms(1_500);
 const IDLE: Duration = Duration::from_secs(15);
 
@@ -138,7 +140,7 @@ fn outages(
     let ((cast, _directory), (_, mode)) = (cast(program, lease)?, lease);
     let mut lab = FailoverLab::begin(&cast)?;
     round_trip_ms.map(|ms| network::spread(lab.stage(), ms, 0)).transpose()?;
-    lab.watch_for(SETTLE)?;
+    lab.watch_for(LEARN)?;
     set_mode(lab.stage(), mode)?;
     lab.evidence()?;
     let figure = repeat(runs, || play(&mut lab).map(duration))?;
