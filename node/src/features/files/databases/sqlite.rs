@@ -174,6 +174,11 @@ impl Sqlite {
         Ok(true)
     }
 
+    #[cfg(test)]
+    pub(super) fn pause_tail(&self) -> impl Sized {
+        self.tail.as_ref().map(|(tail, _)| tail.lock())
+    }
+
     fn connect<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {
         self.start(runtime, &format!("./{}", self.name))
     }

@@ -125,10 +125,10 @@ impl Seen {
         }
         // The log has begun again. The rest of the last one is still there, behind the new frames.
         new.end.salts.starts_with(&[first_salt.wrapping_add(1)]).then_some(())?;
-        if let Some(log) = log.filter(|_| old.end.frames > 0) {
-            commits.read(log, old.end, u32::MAX)?;
-        }
+        commits.read(log?, old.end, u32::MAX).filter(|end| log.is_some_and(|log| end.is_untouched(log)))?;
         self.read_to_end(&mut commits, log, None)?;
+        // A writer that has died may have left a commit there that never became visible. The count alone would prove nothing,
+        // because it begins again when the index is rebuilt.
         (commits.count == new.commits.wrapping_sub(old.commits)).then_some(commits.patch)
     }
 

@@ -20,7 +20,7 @@ use stead_test_attribute::needs;
 use tokio::runtime::Runtime;
 
 use super::copy::LocalCopy;
-use super::database::{Database, archive_script};
+use super::database::{Database, Engine, archive_script};
 use super::snapshot::Snapshot;
 use super::transfer::{Offer, Unit, fetch};
 use crate::base::disk::Stamp;
@@ -115,6 +115,27 @@ fn whatever_the_application_does_both_servers_have_its_database() {
     };
     let all = (prop::sample::select(layouts.to_vec()), prop::collection::vec(step, 20..40));
     TestRunner::new(config).run(&all, play).unwrap();
+}
+
+/// After a crash, the index counts commits from 0 again.
+#[needs("sqlite3")]
+#[test]
+fn commits_that_vanish_from_the_log_are_found_although_their_count_seems_right() {
+    for ending in [
+        "pragma wal_checkpoint(truncate)",
+        "pragma journal_size_limit = 9000; pragma wal_checkpoint(restart); pragma user_version = 1",
+    ] {
+        let (mut holder, _) = pair(&format!("{TABLES}; {ONE_ROW}"));
+        let Engine::Sqlite(sqlite) = &holder.copy.database.engine else { panic!("it is Redis") };
+        let (paused, mut application) = (sqlite.pause_tail(), holder.application.take().unwrap());
+        application.0.kill().unwrap();
+        drop(application);
+        let mut application = Application::start(&holder);
+        application.run(&format!("{ONE_ROW}; {ONE_ROW}; {ending}"));
+        drop(paused);
+        holder.publish();
+        assert_eq!(holder.own().digest, holder.whole_copy().digest, "{ending}");
+    }
 }
 
 #[needs("sqlite3")]

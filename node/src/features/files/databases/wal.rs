@@ -95,6 +95,17 @@ impl Place {
         ([word(16), word(20)] == self.salts).then_some(Self { frames: 0, checksum, ..self })
     }
 
+    /// Whether all that followed it is still there, although the log has begun again. New frames would have overwritten the one
+    /// before it first, and a limit on the log's size cuts through a frame.
+    pub(super) fn is_untouched(self, log: &File) -> bool {
+        let Some(frames) = self.frames.checked_sub(1) else { return false };
+        let (last, mut header) = (Self { frames, ..self }.offset(), [0; FRAME_HEADER_BYTES]);
+        let is_whole = |bytes: u64| bytes > last && (bytes - last).is_multiple_of(self.offset() - last);
+        log.read_exact_at(&mut header, last).is_ok()
+            && field::<8>(&header, 8) == *big_endian(&self.salts)
+            && log.metadata().is_ok_and(|log| is_whole(log.len()))
+    }
+
     fn offset(self) -> u64 {
         HEADER_BYTES + u64::from(self.frames) * (length(&[0; FRAME_HEADER_BYTES]) + self.page_bytes)
     }
@@ -124,7 +135,8 @@ impl Commits {
     /// Reads on from `place` as long as the frames are valid, and until the log has `frames_max`. Returns the place after
     /// the last commit, or `None` if the changes are too many, or the index is wrong.
     pub(super) fn read(&mut self, log: &File, mut place: Place, frames_max: u32) -> Option<Place> {
-        let mut frame = vec![0; FRAME_HEADER_BYTES + usize::try_from(place.page_bytes).ok().filter(|bytes| *bytes > 0)?];
+        let mut frame =
+            vec![0; FRAME_HEADER_BYTES + usize::try_from(place.page_bytes).ok().filter(|bytes| *bytes > 0)?];
         let (mut next, mut open) = (place, Patch::default());
         while next.frames < frames_max && log.read_exact_at(&mut frame, next.offset()).is_ok() {
             let (header, page) = frame.split_at(FRAME_HEADER_BYTES);
