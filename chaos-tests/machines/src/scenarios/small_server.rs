@@ -1,6 +1,6 @@
 //! A server with 512 MiB and no swap runs the shop, its database, and all that stead does for them.
 
-use super::data::{DATABASE, PRIMARY, wait_until_protected};
+use super::data::{PRIMARY, wait_until_protected};
 use super::stock_kernel::SLOW_LEASE;
 use super::{DEPLOY, HOLDER};
 use crate::image::{Image, SERVER};
@@ -62,15 +62,14 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.enter("stead apply site.toml")?;
     laptop.wait_for_status(PRIMARY, "web1")?;
     laptop.enter("stead database replace main --on web2")?;
-    laptop.wait_for_status(DATABASE, "protected")?;
     for server in ["web1", "web2"] {
         laptop.shell.run(&format!("ssh {server} '{}'", SITE.use_relay))?;
     }
     laptop.wait_for("[ $(ssh web2 ls /srv/shop/uploads | wc -l) = 2048 ]")?;
+    wait_until_protected(&laptop)?;
     for backup in ["main", "uploads", "notes"] {
         laptop.wait_for(&format!("stead backup run {backup} --prove"))?;
     }
-    wait_until_protected(&laptop)?;
 
     println!("web1 loses power");
     world.machine("web1")?.lose_power()?;
