@@ -57,6 +57,9 @@ struct Server {
     directory: tempfile::TempDir,
 }
 
+/// Changes the length of the database in an answer, or a page with its number.
+type Lie = fn(&mut u64, &mut (u32, serde_bytes::ByteBuf));
+
 /// A connection that stays open.
 struct Application(Child, BufReader<ChildStdout>);
 
@@ -280,7 +283,7 @@ fn wrong_pages_of_a_peer_are_refused() {
     let (mut holder, mut other) = pair(TABLES);
     holder.run(ONE_ROW);
     holder.publish();
-    let lies: [fn(&mut u64, &mut (u32, serde_bytes::ByteBuf)); 5] = [
+    let lies: [Lie; 5] = [
         |_, (_, page)| page[200] ^= 1,
         |_, (_, page)| page.truncate(100),
         |_, (number, _)| *number = u32::MAX,
