@@ -279,7 +279,7 @@ fn the_syn_proxy_covers_the_forwarder(lab: &mut ForwardingLab, [holder, entry, _
 fn a_former_holder_gets_no_more_bytes(lab: &mut ForwardingLab, [holder, entry, next]: Servers) -> Result<()> {
     let application = lab.listen(holder, PORT)?;
     // As HAProxy sets it to bind an address that is not local.
-    socket2::SockRef::from(&application).set_ip_transparent_v4(true)?;
+    socket2::SockRef::from(&*application).set_ip_transparent_v4(true)?;
     let (forwarded, direct) = (pair(lab, entry, &application)?, pair(lab, holder, &application)?);
     let waiting = [pair(lab, entry, &application)?, pair(lab, holder, &application)?];
     // A hung agent cannot tell its forwarder anything.

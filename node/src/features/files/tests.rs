@@ -223,9 +223,10 @@ fn only_the_first_scan_looks_at_everything_and_the_others_miss_nothing() {
 fn after_more_events_than_the_kernel_keeps_a_scan_looks_at_everything() {
     let mut all = with_photos();
     let limit = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap();
-    // The kernel joins equal events in a row.
+    // The kernel joins equal events in a row. That of closing a file may come late: another test's child may have a copy of it.
     for name in ["2027/1", "2027/2"].iter().cycle().take(limit.trim().parse().unwrap()) {
-        fs::File::options().append(true).open(all[0].path(name)).unwrap();
+        let path = all[0].path(name);
+        fs::set_permissions(&path, fs::metadata(&path).unwrap().permissions()).unwrap();
     }
     all[0].write("unheard", "1");
     assert!(all[0].replica.scan(Braking::On).unwrap().cost.is_some());

@@ -36,6 +36,25 @@ pub struct ForwardingLab {
     forwards: bool,
 }
 
+/// Its port is free as soon as it is dropped. Closing would not ensure that: a process that another test is starting has a copy of the
+/// socket until it runs its program.
+#[derive(Debug)]
+pub struct Listener(TcpListener);
+
+impl std::ops::Deref for Listener {
+    type Target = TcpListener;
+
+    fn deref(&self) -> &TcpListener {
+        &self.0
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        let _ = socket2::SockRef::from(&self.0).shutdown(std::net::Shutdown::Both);
+    }
+}
+
 impl ForwardingLab {
     /// Starts the mesh, and waits until it has settled. Without `forward`, it uses plain DNS failover.
     pub fn begin(program: &Path, forward: Option<Forward>) -> anyhow::Result<Self> {
@@ -173,10 +192,10 @@ impl ForwardingLab {
     }
 
     /// A listener on all addresses of a server.
-    pub fn listen(&mut self, server: usize, port: u16) -> anyhow::Result<TcpListener> {
+    pub fn listen(&mut self, server: usize, port: u16) -> anyhow::Result<Listener> {
         let listener = self.host(server)?.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)))??;
         socket2::SockRef::from(&listener).set_read_timeout(Some(TIMEOUT))?;
-        Ok(listener)
+        Ok(Listener(listener))
     }
 
     pub fn connect(&mut self, from: usize, to: SocketAddr) -> anyhow::Result<TcpStream> {
@@ -209,5 +228,22 @@ impl ForwardingLab {
         stead_node::base::sys::listener_of(&self.forwarder_control(server)?)?
             .0
             .context("the forwarder is not visible")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_a_dropped_listener_does_not_keep_its_port() {
+        let at = (std::net::Ipv4Addr::LOCALHOST, stead_test_needs::free_port());
+        let plain = TcpListener::bind(at).unwrap();
+        let copy = plain.try_clone().unwrap();
+        drop(plain);
+        assert_eq!(TcpListener::bind(at).unwrap_err().kind(), std::io::ErrorKind::AddrInUse);
+        let _inherited = copy.try_clone().unwrap();
+        drop(Listener(copy));
+        TcpListener::bind(at).unwrap();
     }
 }
