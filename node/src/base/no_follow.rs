@@ -29,7 +29,12 @@ pub(crate) fn open_directory(parent: &File, name: &[u8]) -> io::Result<File> {
 
 /// `None` if there is no regular file.
 pub(crate) fn open_file(parent: &File, name: &[u8]) -> io::Result<Option<File>> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    open_file_for(OFlags::RDONLY, parent, name)
+}
+
+/// The same, with another mode of access.
+pub(crate) fn open_file_for(access: OFlags, parent: &File, name: &[u8]) -> io::Result<Option<File>> {
+    let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     match openat(parent, name, flags, Mode::empty()).map(File::from).map_err(io::Error::from) {
         Ok(file) => Ok(file.metadata()?.is_file().then_some(file)),
         Err(error) if is_absent(&error) => Ok(None),

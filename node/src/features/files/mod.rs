@@ -47,6 +47,8 @@ use replica::Replica;
 const TICK: Duration = Duration::from_secs(1);
 /// The transport lets each peer ask eight questions at a time.
 const ANSWERS_MAX: usize = 8 * FILES_SERVERS_MAX;
+/// The first bytes of a SQLite database.
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 /// A file that changes while it is read makes `tar` exit with 1.
 const ARCHIVE: &str = r#"tar --create --sort=name --exclude='.stead-*' --directory "$0" . || [ $? = 1 ]"#;
 

@@ -242,9 +242,7 @@ impl Tree {
 
     /// Opens an existing file for reading and writing.
     pub(super) fn edit_own(&self, name: &str) -> Option<File> {
-        let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-        let file = File::from(self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::empty())?)).ok()?);
-        file.metadata().ok()?.is_file().then_some(file)
+        self.as_owner(|| no_follow::open_file_for(OFlags::RDWR, &self.root, name.as_bytes())).ok()?
     }
 
     pub(super) fn about_own(&self, name: &str) -> Option<Metadata> {

@@ -17,7 +17,6 @@ use crate::base::replace;
 const SHARE: usize = 4;
 const NAME: &str = "%Y-%m-%dT%H%M%S%.3fZ";
 
-#[derive(Clone)]
 pub(super) struct History {
     pub(super) directory: PathBuf,
     pub(super) extension: &'static str,

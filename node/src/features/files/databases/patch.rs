@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::features::files::SQLITE_MAGIC;
 use crate::features::files::tree::length;
 
 /// More changes than this are copied with the whole database. A patch is in memory.
@@ -11,7 +12,6 @@ pub(super) const PAGE_BYTES_MIN: u64 = 512;
 const ROW_BYTES_MIN: u64 = 6;
 /// That of the file, at the start of the first page. All offsets are from SQLite, "Database File Format".
 pub(super) const HEADER_BYTES: usize = 100;
-const MAGIC: &[u8] = b"SQLite format 3\0";
 const PAGE_SIZE_AT: usize = 16;
 const FREE_PAGES_AT: usize = 36;
 /// The first byte of a leaf of a table, and of an index or a table without rowid.
@@ -65,7 +65,7 @@ impl Patch {
 
 /// `None` unless this is the start of a SQLite database.
 pub(super) fn page_bytes(header: &[u8]) -> Option<u64> {
-    page_size(u16::from_be_bytes(field(header, PAGE_SIZE_AT))).filter(|_| header.starts_with(MAGIC))
+    page_size(u16::from_be_bytes(field(header, PAGE_SIZE_AT))).filter(|_| header.starts_with(SQLITE_MAGIC))
 }
 
 /// SQLite writes the largest size as 1.

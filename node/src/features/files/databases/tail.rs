@@ -125,8 +125,9 @@ impl Seen {
         }
         // The log has begun again. The rest of the last one is still there, behind the new frames.
         new.end.salts.starts_with(&[first_salt.wrapping_add(1)]).then_some(())?;
-        commits.read(log?, old.end, u32::MAX).filter(|end| log.is_some_and(|log| end.is_untouched(log)))?;
-        self.read_to_end(&mut commits, log, None)?;
+        let log = log?;
+        commits.read(log, old.end, u32::MAX).filter(|end| end.is_untouched(log))?;
+        self.read_to_end(&mut commits, Some(log), None)?;
         // A writer that has died may have left a commit there that never became visible. The count alone would prove nothing,
         // because it begins again when the index is rebuilt.
         (commits.count == new.commits.wrapping_sub(old.commits)).then_some(commits.patch)

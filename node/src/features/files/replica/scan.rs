@@ -13,13 +13,13 @@ use stead_proto::limits::FILES_MAX;
 use super::{Inner, Replica, mode_of, read_chunk};
 use crate::base::clock;
 use crate::base::disk::{Stamp, explain};
+use crate::features::files::SQLITE_MAGIC;
 use crate::features::files::index::Index;
 use crate::features::files::messages::CHUNK_BYTES;
 use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
 use crate::features::files::watcher::{Paths, Watcher, is_below};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
-const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
 /// A file that a new index finds, and that is older than this, counts as changed at its own time.
 const OLD_AFTER_MS: u64 = 60_000;

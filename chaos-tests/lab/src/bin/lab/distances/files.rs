@@ -11,7 +11,7 @@ use stead_proto::features::database::spec::Engine;
 use stead_proto::features::files::spec::FilesKind;
 use stead_proto::order::Act;
 
-use super::{Bench, Column, network, repeat};
+use super::{Bench, Column, median_and_longest, network, repeat};
 
 pub(super) const SMALL: Uploads = Uploads { name: "small", files: 50_000, file_bytes: 4_000 };
 pub(super) const LARGE: Uploads = Uploads { name: "large", files: 100, file_bytes: 20_000_000 };
@@ -122,12 +122,11 @@ pub(super) fn sqlite(bench: &mut Bench<'_>) -> Result<()> {
     until(SLOW_MAX, || Ok(behind_ms(&mut lab)? < u64::MAX))?;
     let (begun, before, mut all_ms) = (Instant::now(), footprint(&mut lab, Part::Agent)?, Vec::new());
     while begun.elapsed() < 2 * WATCH {
-        all_ms.push(behind_ms(&mut lab)?);
+        all_ms.push(behind_ms(&mut lab)?.into());
         std::thread::sleep(ASK_EVERY);
     }
     let (after, seconds) = (footprint(&mut lab, Part::Agent)?, begun.elapsed().as_secs_f64());
-    let (count, mut all) = (all_ms.len(), all_ms.into_iter().map(Duration::from_millis));
-    let figure = repeat(count, || all.next().context("a figure is missing"))?;
+    let figure = median_and_longest(all_ms)?;
     bench.set("SQLite of 1 GB with ten commits a second, at 20 ms: the copy is behind by", figure);
     let (percent, sent) = ((after.cpu_s - before.cpu_s) * 100.0, (after.sent - before.sent) / 1_000.0);
     bench.set(

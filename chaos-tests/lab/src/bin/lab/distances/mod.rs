@@ -147,8 +147,12 @@ impl Bench<'_> {
 
 /// The median and the longest of so many runs.
 fn repeat(runs: usize, mut run: impl FnMut() -> anyhow::Result<Duration>) -> anyhow::Result<String> {
-    let mut times_ms = (0..runs).map(|_| Ok(run()?.as_millis())).collect::<anyhow::Result<Vec<_>>>()?;
+    median_and_longest((0..runs).map(|_| Ok(run()?.as_millis())).collect::<anyhow::Result<_>>()?)
+}
+
+fn median_and_longest(mut times_ms: Vec<u128>) -> anyhow::Result<String> {
     times_ms.sort_unstable();
-    let (median, longest) = times_ms.get(runs / 2).zip(times_ms.last()).context("there was no run")?;
+    let (median, longest) =
+        times_ms.get(times_ms.len() / 2).zip(times_ms.last()).context("there was no run")?;
     Ok(format!("{median}, {longest} ms"))
 }
