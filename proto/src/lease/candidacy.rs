@@ -216,12 +216,14 @@ impl Candidacy {
         epoch: Epoch,
         now: Instant,
     ) -> Option<NodeId> {
-        if epoch.rank != 0 || view.readiness != Readiness::Ready {
+        if view.readiness != Readiness::Ready || view.plan?.intended_holder_at(epoch).is_none() {
             return None;
         }
-        let promised = voter.bound(view.me, now).map(|promise| promise.to);
+        // A non-voter may be bound to a candidate that asks in vain, and that never releases it.
+        let promised =
+            voter.bound(view.me, now).filter(|promise| promise.epoch.plan < epoch.plan || !view.votes());
         let said = self.holder.filter(|&(holder, until)| holder != view.me && now < until);
-        promised.or(said.map(|(holder, _)| holder))
+        promised.map(|promise| promise.to).or(said.map(|(holder, _)| holder))
     }
 
     fn stagger(&self, lease: Span, seats: u32) -> Span {

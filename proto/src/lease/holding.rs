@@ -149,7 +149,7 @@ impl Lease {
     pub(crate) fn is_replaced_by(&self, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
         let (Some(held_lease), Some(plan)) = (&self.held_lease, view.valid_plan()) else { return false };
         let newer = plan.index > held_lease.request.epoch.plan && self.repeated_takeover(view).is_none();
-        newer && epoch == plan.epoch(0) && plan.successor(0).is_some_and(|successor| successor.node == asker)
+        newer && plan.intended_holder_at(epoch) == Some(asker)
     }
 
     /// Closes the gate, burns the requested epochs, and broadcasts a release.

@@ -61,7 +61,7 @@ pub struct Plan {
     pub lease_ms: u32,
     /// The intended holder, then its successors, without duplicates.
     pub seats: Vec<Successor>,
-    /// If this plan only renews earlier ones with the same intended holder: the index of the first of them.
+    /// Unless an operator has ordered this plan: the first of the plans before it whose takeovers it must not undo.
     #[serde(default, skip_serializing_if = "is_default")]
     pub renews: Option<u64>,
 }
@@ -106,6 +106,12 @@ impl Plan {
     #[must_use]
     pub fn successor_of(&self, epoch: Epoch) -> Option<&Successor> {
         if epoch.plan == self.index { self.successor(epoch.rank) } else { None }
+    }
+
+    /// The intended holder, if `epoch` is one of its epochs in this plan. Its first one may be burned or outbid before it can use that.
+    #[must_use]
+    pub fn intended_holder_at(&self, epoch: Epoch) -> Option<NodeId> {
+        self.successor_of(epoch).filter(|seat| self.seats.first() == Some(seat)).map(|seat| seat.node)
     }
 
     /// The lowest rank of `node` that is at least `from`.

@@ -296,6 +296,24 @@ fn a_planned_move_closes_here_before_it_opens_there_one_to_three_messages_later(
 }
 
 #[test]
+fn a_move_is_made_although_the_target_can_no_longer_use_the_first_rank() {
+    // It has released that rank itself, or another node has asked for a higher one.
+    let released = (3, agreed(epoch(6, 0), ms(1_000)));
+    for (from, message) in [released, (3, ask(epoch(6, 1), ms(1_000)))] {
+        let mut mesh = Mesh::new(3, &config(3), &plan(5, &[1, 2, 3]));
+        mesh.run_until(ms(1_000));
+        let target = mesh.peers.get_mut(&node(2)).unwrap();
+        (target.readiness, target.lease.asked) = (Readiness::Reluctant, epoch(6, 0));
+        mesh.commit(&plan(6, &[2, 3, 1]));
+        mesh.call(node(2), |lease, now, view, out| lease.receive(now, view, node(from), message, out));
+        mesh.peers.get_mut(&node(2)).unwrap().readiness = Readiness::Ready;
+        mesh.tick(2);
+        mesh.run_until(ms(3_000));
+        assert_eq!(mesh.holder(), Some((2, epoch(6, 3))), "{message:?}");
+    }
+}
+
+#[test]
 fn a_node_without_a_vote_can_be_moved_to_and_from() {
     let mut mesh = Mesh::new(4, &config(3), &plan(5, &[1, 2, 3]));
     mesh.run_until(ms(1_000));

@@ -14,6 +14,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 /// The first version that stores [`Plan::renews`].
 const RENEWS_SINCE: MeshVersion = MeshVersion(8);
+/// Before this version, only a refresh for the same holder has it.
+const ALWAYS_RENEWS_SINCE: MeshVersion = MeshVersion(16);
 
 impl State {
     pub(super) fn plan(
@@ -41,7 +43,9 @@ impl State {
             *reason == PlanReason::Refresh
                 && parent.successor(0).map(|seat| seat.node) == seats.first().map(|seat| seat.node)
         };
-        let renewed = self.plans.get(endpoint).filter(keeps_holder).filter(|_| self.version >= RENEWS_SINCE);
+        let renewed = self.plans.get(endpoint).filter(|parent| {
+            self.version >= ALWAYS_RENEWS_SINCE || (self.version >= RENEWS_SINCE && keeps_holder(parent))
+        });
         let renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
         let plan = Plan { index, lease_ms, seats, renews };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;

@@ -311,3 +311,25 @@ fn of_two_the_other_one_serves_what_the_holder_cannot() {
     world.order(Act::Drain { node: successor, drained: true });
     world.until_served(Some(successor), 10_000);
 }
+
+#[test]
+fn a_late_record_of_one_takeover_does_not_undo_the_next() {
+    let (mut world, first) = settled(5);
+    world.lagging = world.nodes.keys().copied().collect();
+    world.leader = world.nodes.keys().copied().next_back();
+    let planned = |world: &World| world.state_at(world.log.len()).plans[&www()].seats[0].node;
+    world.service(first, false);
+    let (second, _) = world.until_served(Some(first), 3_000);
+    world.run_ms(1_000);
+    assert_eq!(planned(&world), second, "it is recorded, but nobody has applied that");
+    world.service(second, false);
+    let (third, _) = world.until_served(Some(second), 3_000);
+    world.lagging.clear();
+    world.publish();
+    world.service(second, true);
+    for _ in 0..100 {
+        world.run_ms(100);
+        assert_eq!(world.holders(), [third]);
+    }
+    assert_eq!(planned(&world), third);
+}

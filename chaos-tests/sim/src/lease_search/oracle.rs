@@ -27,6 +27,8 @@ pub enum Violation {
     },
     /// There was no holder for too long after the faults ended.
     NoHolder { waited_ms: u64 },
+    /// For as long, the holder went on under an earlier plan, so that the log named the wrong node.
+    PlanIgnored { epoch: Epoch, plan: u64 },
 }
 
 impl fmt::Display for Violation {
@@ -40,6 +42,9 @@ impl fmt::Display for Violation {
             }
             Self::NoHolder { waited_ms } => {
                 write!(f, "no holder {waited_ms} ms after the last fault")
+            }
+            Self::PlanIgnored { epoch, plan } => {
+                write!(f, "the holder stays at epoch {epoch}, although the newest plan is {plan}")
             }
         }
     }

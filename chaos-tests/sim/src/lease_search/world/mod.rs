@@ -198,24 +198,31 @@ impl World {
             }
             Event::Reports => self.exchange_reports(),
             Event::Calm => self.calm_down(),
-            Event::Planner => self.plan_if_unserved(),
+            Event::Planner => self.plan_if_needed(),
         }
     }
 
-    /// A schedule ends when a node has served for a whole lease after the faults. A timeout is a violation.
+    /// A schedule ends when a node has served for a whole lease after the faults, and under the newest plan. A timeout is a violation.
     fn is_over(&self) -> Result<bool, Violation> {
         let Some(calm) = self.calm_since else { return Ok(false) };
         let longest = self.longest_lease();
-        let serves = (0..self.hosts.len()).any(|host| self.oracle.is_open(host, self.now));
-        if serves && self.served_since.is_some_and(|since| self.now > since + longest + longest / 2) {
+        let (served, plan) = (self.served_epoch(), self.plans.last().map_or(0, |plan| plan.index));
+        let is_current = served.is_some_and(|epoch| epoch.plan == plan);
+        if is_current && self.served_since.is_some_and(|since| self.now > since + longest + longest / 2) {
             return Ok(true);
         }
         let waited = self.now - calm;
-        match (waited > TIMEOUT, self.checks) {
-            (false, _) => Ok(false),
-            (true, Checks::Everything) => Err(Violation::NoHolder { waited_ms: waited / MS }),
-            (true, Checks::TwoHolders) => Ok(true),
+        match (waited > TIMEOUT, self.checks, served) {
+            (false, ..) => Ok(false),
+            (true, Checks::Everything, None) => Err(Violation::NoHolder { waited_ms: waited / MS }),
+            (true, Checks::Everything, Some(epoch)) => Err(Violation::PlanIgnored { epoch, plan }),
+            (true, Checks::TwoHolders, _) => Ok(true),
         }
+    }
+
+    fn served_epoch(&self) -> Option<Epoch> {
+        let mut open = self.hosts.iter().enumerate().filter(|(host, _)| self.oracle.is_open(*host, self.now));
+        open.find_map(|(_, host)| host.lease.holding()).map(|(epoch, _)| epoch)
     }
 
     // ---- the network ----
@@ -308,8 +315,8 @@ impl World {
             // A refresh: the plan prefers the current holder.
             plan.seats.sort_by_key(|successor| successor.node != holder);
         }
-        let first = |plan: &Plan| plan.successor(0).map(|successor| successor.node);
-        let renewed = self.plans.last().filter(|parent| first(parent) == first(&plan));
+        // All but an operator's move.
+        let renewed = self.plans.last().filter(|_| self.rng.chance(500_000));
         plan.renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
         self.log_step(|| format!("commit {plan:?}"));
         self.plans.push(plan);
@@ -461,12 +468,18 @@ impl World {
         Ok(())
     }
 
-    /// Models the leader: while no node serves, commits a plan above all used epochs.
-    fn plan_if_unserved(&mut self) -> Result<(), Violation> {
+    /// Models the leader: commits a plan above all used epochs while no node serves, or the newest plan is burned or older than
+    /// the configuration.
+    fn plan_if_needed(&mut self) -> Result<(), Violation> {
         self.after(PLANNER_EVERY.max(self.longest_lease() * 2), Event::Planner);
-        if !(0..self.hosts.len()).any(|host| self.oracle.is_open(host, self.now)) {
-            let highest = self.hosts.iter().map(|host| host.lease.highest()).max();
-            self.commit_plan(highest.unwrap_or(Epoch::default()).plan);
+        let highest = self.hosts.iter().map(|host| host.lease.highest()).max().unwrap_or_default();
+        let plan = self.plans.last().map_or(0, |plan| plan.index);
+        let is_outdated = self.configs.last().is_some_and(|config| plan < config.index);
+        if is_outdated
+            || highest >= Epoch::last_of(plan)
+            || !(0..self.hosts.len()).any(|host| self.oracle.is_open(host, self.now))
+        {
+            self.commit_plan(highest.plan);
         }
         Ok(())
     }
