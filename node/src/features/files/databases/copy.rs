@@ -16,7 +16,7 @@ use super::database::{Beside, Database, Engine};
 use super::history::{History, Keeper};
 use super::patch::Patch;
 use super::snapshot::{Hash, Look, Snapshot};
-use super::spares::Spares;
+use super::spares::{Spares, is_unread};
 use super::sqlite::Depth;
 use crate::base::replace;
 
@@ -122,7 +122,8 @@ impl LocalCopy {
 
     /// A file for a peer's snapshot, as [`Beside::Fetched`].
     pub(super) fn spare(&mut self) -> io::Result<Snapshot> {
-        self.spares.take(&self.database, Beside::Fetched)
+        let own = self.own.as_ref().filter(|_| matches!(self.database.engine, Engine::Sqlite(_)));
+        self.spares.take(&self.database, Beside::Fetched, own.map(|(_, own)| &**own))
     }
 
     /// Whether the changes look like a mistake. Before those that do or that lose much, the own snapshot goes to the history.
@@ -282,16 +283,24 @@ impl LocalCopy {
         self.database.tree.name_that_begins(&format!("{}{LOST}", self.database.name))
     }
 
+    #[cfg(test)]
+    pub(super) fn wait_for_threads(&mut self) {
+        self.keeper.wait();
+        self.spares.wait(&self.database);
+    }
+
     fn add_changes(&mut self, patch: &Patch) -> io::Result<()> {
-        let changed = self.changed.take().map(Arc::new);
+        let changed = self.changed.take();
         let at_risk = if changed.is_some() { self.rows_at_risk } else { Some(0) };
-        if let Some(changed) = &changed {
-            self.spares.keep(&self.database, Beside::Changed, changed.clone());
-        }
         let base =
-            changed.as_ref().or(self.own.as_ref().map(|(_, own)| own)).ok_or(io::ErrorKind::NotFound)?;
+            changed.as_ref().or(self.own.as_ref().map(|(_, own)| &**own)).ok_or(io::ErrorKind::NotFound)?;
         let more = patch.rows_at_risk(base.bytes, |number| base.page(number));
-        let next = self.spares.take(&self.database, Beside::Changed)?.patch(base, patch)?;
+        let next = if changed.as_ref().is_some_and(is_unread) {
+            changed.ok_or(io::ErrorKind::NotFound)?
+        } else {
+            self.spares.take(&self.database, Beside::Changed, Some(base))?.copy(base)?
+        };
+        let next = next.patch(patch)?;
         self.rows_at_risk = at_risk.map(|rows| rows.saturating_add(more));
         self.set_changed(Some(next));
         Ok(())

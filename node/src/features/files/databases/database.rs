@@ -49,6 +49,8 @@ pub(super) enum Beside {
     Changed,
     Fetched,
     Spare(usize),
+    /// A spare that is being made.
+    NewSpare,
 }
 
 impl Database {
@@ -74,6 +76,7 @@ impl Database {
             Beside::Changed => "changed",
             Beside::Fetched => "fetched",
             Beside::Spare(slot) => &format!("spare{slot}"),
+            Beside::NewSpare => "spare",
         };
         format!("{RESERVED}{}.{ending}", self.name)
     }

@@ -93,24 +93,27 @@ impl Snapshot {
         self.hash_again([]).map(|()| self)
     }
 
-    /// Turns this file into `base` with a patch.
-    pub(super) fn patch(self, base: &Self, patch: &Patch) -> io::Result<Self> {
-        let mut next =
-            self.fetch(base.bytes, &base.hashes, Some(base), |first, count| base.read(first, count))?;
-        next.resize(checked(patch.bytes)?)?;
+    /// Turns this file into `base`.
+    pub(super) fn copy(self, base: &Self) -> io::Result<Self> {
+        self.fetch(base.bytes, &base.hashes, Some(base), |first, count| base.read(first, count))
+    }
+
+    pub(super) fn patch(mut self, patch: &Patch) -> io::Result<Self> {
+        let (bytes, page_bytes) = (self.bytes, self.page_bytes());
+        self.resize(checked(patch.bytes)?)?;
         let mut blocks = BTreeSet::new();
-        if patch.bytes != base.bytes {
-            blocks.extend(patch.bytes.min(base.bytes) / BLOCK_BYTES..patch.bytes.div_ceil(BLOCK_BYTES));
+        if patch.bytes != bytes {
+            blocks.extend(patch.bytes.min(bytes) / BLOCK_BYTES..patch.bytes.div_ceil(BLOCK_BYTES));
         }
         for (number, page) in &patch.pages {
             let at = u64::from(*number) * length(page);
-            if Some(length(page)) != base.page_bytes() || at + length(page) > patch.bytes {
+            if Some(length(page)) != page_bytes || at + length(page) > patch.bytes {
                 return Err(io::Error::other("a changed page does not fit the database"));
             }
-            next.file.write_all_at(page, at)?;
+            self.file.write_all_at(page, at)?;
             blocks.insert(at / BLOCK_BYTES);
         }
-        next.hash_again(blocks).map(|()| next)
+        self.hash_again(blocks).map(|()| self)
     }
 
     /// What turns `old` into this. It always has the first page. `None` if it is too large, or the two are not the same kind of SQLite database.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -165,6 +165,40 @@ fn a_steady_writer_costs_no_whole_copy_and_only_its_pages_travel() {
         );
         assert_eq!(other.run("select count(*) from notes"), "61");
     }
+}
+
+#[needs("sqlite3")]
+#[test]
+fn neither_a_reader_nor_a_second_look_makes_a_round_write_a_whole_file() {
+    let (mut holder, mut other) = pair(TABLES);
+    holder.settle();
+    other.offer.lock().own = None;
+    let round = |holder: &mut Server, other: &mut Server| {
+        for _ in 0..2 {
+            holder.run(ONE_ROW);
+            assert!(holder.copy.look_at_log().unwrap());
+        }
+        holder.publish();
+        other.take(holder);
+        holder.copy.wait_for_threads();
+        other.copy.wait_for_threads();
+    };
+    round(&mut holder, &mut other);
+    let (mut earlier, mut readers) = (Vec::new(), Vec::new());
+    for server in [&holder, &other] {
+        readers.push(server.copy.own.clone());
+        // An open file keeps its inode number from being used again.
+        let entries = fs::read_dir(server.directory.path()).unwrap();
+        earlier.extend(entries.map(|entry| File::open(entry.unwrap().path()).unwrap()));
+    }
+    let inode = |file: &File| file.metadata().unwrap().ino();
+    for _ in 0..4 {
+        round(&mut holder, &mut other);
+        for server in [&holder, &other] {
+            assert!(earlier.iter().any(|file| inode(file) == inode(&server.own().file)));
+        }
+    }
+    assert_eq!(other.whole_copy().digest, holder.whole_copy().digest);
 }
 
 #[needs("sqlite3")]

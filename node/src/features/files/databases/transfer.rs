@@ -100,7 +100,7 @@ pub(super) fn fetch(
     if let Some(own) = own.filter(|_| unit == Unit::Pages)
         && let Some((version, digest, patch)) = fetch_pages(own.digest, &ask)
     {
-        let (version, snapshot) = (checked(version)?, copy.spare()?.patch(own, &patch)?);
+        let (version, snapshot) = (checked(version)?, copy.spare()?.copy(own)?.patch(&patch)?);
         if snapshot.digest != digest {
             return Err(io::Error::other("its snapshot arrived damaged"));
         }
