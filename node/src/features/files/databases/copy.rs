@@ -120,6 +120,24 @@ impl LocalCopy {
             && self.rows_at_risk.is_some_and(|rows| brake::is_harmless(rows, self.rows_min))
     }
 
+    /// The same, after a count of the own snapshot's rows if that can change the answer: what is known of them shrinks with each change.
+    /// The first count does not wait for a change.
+    pub(super) fn prove_harmless(&mut self, runtime: &Runtime) -> io::Result<bool> {
+        if let (Engine::Sqlite(sqlite), None) = (&self.database.engine, &self.contents.0)
+            && self.own.is_some()
+            && (self.rows_min == 0 || (self.has_changes_by_log() && !self.has_harmless_changes()))
+        {
+            let own = sqlite.examine(runtime, &self.database.beside(Beside::Snapshot), Depth::Rows)?;
+            self.rows_min = self.contents.0.insert(own).all_rows();
+        }
+        Ok(self.has_harmless_changes())
+    }
+
+    /// Whether there are changes, and SQLite's log has had them all.
+    pub(super) const fn has_changes_by_log(&self) -> bool {
+        self.changed.is_some() && self.rows_at_risk.is_some()
+    }
+
     /// A file for a peer's snapshot, as [`Beside::Fetched`].
     pub(super) fn spare(&mut self) -> io::Result<Snapshot> {
         let own = self.own.as_ref().filter(|_| matches!(self.database.engine, Engine::Sqlite(_)));
@@ -128,7 +146,7 @@ impl LocalCopy {
 
     /// Whether the changes look like a mistake. Before those that do or that lose much, the own snapshot goes to the history.
     pub(super) fn is_suspect(&mut self, runtime: &Runtime, file: FileIdentity) -> io::Result<bool> {
-        if self.own.is_none() || self.changed.is_none() || self.has_harmless_changes() {
+        if self.own.is_none() || self.changed.is_none() || self.prove_harmless(runtime)? {
             return Ok(false);
         }
         // A queue or a cache may shrink to nothing, but only a Redis that has started empty begins a new log.

@@ -172,7 +172,7 @@ impl Copying<'_> {
             },
         };
         let (step, all_answer) = (facts.decide(), silent.is_empty());
-        let (unit, is_news) = (self.unit(), copy.has_harmless_changes() && matches!(step, Step::Publish(_)));
+        let (unit, is_news) = (self.unit(), copy.has_changes_by_log() && matches!(step, Step::Publish(_)));
         let fetch = |copy: &mut LocalCopy, peer: NodeId| {
             transfer::fetch(copy, unit, |question| self.job.ask(self.runtime, peer, question))
                 .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(peer))))
@@ -225,7 +225,8 @@ impl Copying<'_> {
         let holder = self.job.context.states.borrow().files_holder(&self.job.name);
         holder.is_some_and(|(holder, _)| holder == self.job.context.me)
             && copy.live == Live::Same
-            && copy.look_at_log().is_ok_and(|_| copy.has_harmless_changes())
+            && copy.look_at_log().unwrap_or(false)
+            && copy.prove_harmless(self.runtime).unwrap_or(false)
     }
 
     fn unit(&self) -> Unit {

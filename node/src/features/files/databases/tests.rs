@@ -22,6 +22,7 @@ use tokio::runtime::Runtime;
 use super::copy::LocalCopy;
 use super::database::{Database, Engine, archive_script};
 use super::snapshot::Snapshot;
+use super::tail::Tail;
 use super::transfer::{Offer, Unit, fetch};
 use crate::base::disk::Stamp;
 use crate::features::files::messages::{Answer, Question};
@@ -138,6 +139,42 @@ fn commits_that_vanish_from_the_log_are_found_although_their_count_seems_right()
         drop(paused);
         holder.publish();
         assert_eq!(holder.own().digest, holder.whole_copy().digest, "{ending}");
+    }
+}
+
+#[needs("sqlite3")]
+#[test]
+fn a_damaged_log_or_index_gives_the_right_changes_or_none() {
+    let mut source = Server::new();
+    let [before, after] = [format!("pragma page_size = 512; {TABLES}"), [ONE_ROW; 2].join(";")].map(|sql| {
+        source.run(&sql);
+        ["shop.db-wal", "shop.db-shm"].map(|name| (name, fs::read(source.path(name)).unwrap()))
+    });
+    let copy = Server::new();
+    fs::copy(source.path(NAME), copy.path(NAME)).unwrap();
+    let write = |files: &[(&str, Vec<u8>)]| {
+        files.iter().for_each(|(name, data)| fs::write(copy.path(name), data).unwrap());
+    };
+    let changes = |files: &[(&str, Vec<u8>)]| {
+        write(&before);
+        let tail = Tail::begin(copy.copy.database.tree.clone(), NAME);
+        let paused = tail.lock();
+        write(files);
+        drop(paused);
+        tail.take()
+    };
+    let right = changes(&after).filter(|patch| !patch.pages.is_empty()).unwrap();
+    // The index has its header twice. A byte is changed in both, or the file ends there.
+    let new_frames = before[0].1.len()..after[0].1.len();
+    let places =
+        (0..48).map(|at| (1, vec![at, at + 48])).chain(new_frames.step_by(83).map(|at| (0, vec![at])));
+    for (file, offsets) in places {
+        let (mut changed, mut cut) = (after.clone(), after.clone());
+        offsets.iter().for_each(|at| changed[file].1[*at] ^= 0x81);
+        cut[file].1.truncate(offsets[0]);
+        for damaged in [changed, cut] {
+            assert!(changes(&damaged).is_none_or(|patch| patch == right), "file {file} at {offsets:?}");
+        }
     }
 }
 
@@ -264,6 +301,18 @@ fn a_mass_deletion_by_the_log_is_suspect_and_everyday_work_needs_no_count() {
         holder.run(mistake);
         assert!(holder.copy.look_at_log().unwrap() && !holder.copy.has_harmless_changes(), "{mistake}");
         assert!(holder.copy.is_suspect(&holder.runtime, FileIdentity::Same).unwrap(), "{mistake}");
+    }
+}
+
+#[needs("sqlite3")]
+#[test]
+fn a_small_deletion_need_not_wait_although_the_rows_were_never_counted() {
+    let fill = "insert into notes (text) select randomblob(20) from generate_series(1, 20000)";
+    for (last_id, is_harmless) in [(30, true), (3_000, false)] {
+        let (_, mut successor) = pair(&format!("{TABLES}; {fill}"));
+        successor.run(&format!("delete from notes where id <= {last_id}"));
+        assert!(successor.copy.look_at_log().unwrap() && !successor.copy.has_harmless_changes());
+        assert_eq!(successor.copy.prove_harmless(&successor.runtime).unwrap(), is_harmless);
     }
 }
 
