@@ -19,6 +19,8 @@ pub(super) const LARGE: Uploads = Uploads { name: "large", files: 100, file_byte
 const MANY: Uploads = Uploads { name: "many", files: 199_900, file_bytes: 0 };
 const ROUND_TRIP_MS: u64 = 20;
 const COPY_MAX: Duration = Duration::from_secs(45);
+/// Adding the delay may cost the agents' connection a packet, and CUBIC takes so long to forget that. rsync connects afterwards.
+const RECOVERY: Duration = Duration::from_secs(20);
 const WATCH: Duration = Duration::from_secs(20);
 const SLOW_MAX: Duration = Duration::from_secs(240);
 const CAUGHT_UP_FOR: Duration = Duration::from_secs(10);
@@ -28,12 +30,14 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 pub(super) fn first_copy(bench: &mut Bench<'_>, uploads: Uploads) -> Result<()> {
     let mut lab = begin(bench)?;
     network::remove_first(&mut lab.mesh, ROUND_TRIP_MS)?;
+    let recovered_at = Instant::now() + RECOVERY;
     uploads.make(&mut lab)?;
     let row = format!("first copy of {} files of {} kB, at 20 ms", uploads.files, uploads.file_bytes / 1_000);
     bench.set_rival(&row, || {
         lab.allow_ssh()?;
         Ok(format!("rsync over ssh: {:.1?}", uploads.copy_by_rsync(&mut lab)?))
     })?;
+    std::thread::sleep(recovered_at.saturating_duration_since(Instant::now()));
     let (took, files) = uploads.copy_by_stead(&mut lab, COPY_MAX)?;
     let part = if files < uploads.files { format!(" for {files} of them") } else { String::new() };
     bench.set(&row, format!("{took:.1?}{part}"));

@@ -11,7 +11,7 @@ use super::files::{begin, footprint};
 use super::{Bench, network};
 use crate::forwarding::speed::percentile;
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 const SESSIONS_PER_SERVER: u32 = 1_000;
 /// Also lets the third server connect directly, and makes a login cheap.
 const SETTINGS: &str = r#"
