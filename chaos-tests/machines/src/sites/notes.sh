@@ -1,10 +1,12 @@
 # An application in the shape of Rails 8: each note goes into four SQLite databases, and a file into the uploads.
+# Two of the connections stay open, so stead copies those databases by their logs.
 
 systemctl disable --now postgresql || true
 install -d -o www-data -g www-data /srv/notes /srv/notes/storage /srv/notes/uploads
 cat > /srv/notes/notes.py << 'END'
 import sqlite3
-from contextlib import closing
+
+connections = {}
 
 def application(environ, start_response):
     if environ["REQUEST_METHOD"] == "GET":
@@ -13,8 +15,13 @@ def application(environ, start_response):
     text = environ["wsgi.input"].read().decode().removeprefix("text=")
     open(f"uploads/{text}", "w").close()
     for name in "main", "cache", "queue", "cable":
-        with closing(sqlite3.connect(f"storage/{name}.db", timeout=5)) as database, database:
+        database = connections.pop(name, None) or sqlite3.connect(f"storage/{name}.db", timeout=5)
+        with database:
             database.execute("insert into notes values (?)", [text])
+        if name in ("main", "queue"):
+            connections[name] = database
+        else:
+            database.close()
     start_response("302 Found", [("Location", "/")])
     return []
 END
