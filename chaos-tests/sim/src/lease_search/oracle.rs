@@ -27,7 +27,7 @@ pub enum Violation {
     },
     /// There was no holder for too long after the faults ended.
     NoHolder { waited_ms: u64 },
-    /// For as long, the holder went on under an earlier plan, so that the log named the wrong node.
+    /// The holder went on under an earlier plan for too long, so that the log named the wrong node.
     PlanIgnored { epoch: Epoch, plan: u64 },
 }
 

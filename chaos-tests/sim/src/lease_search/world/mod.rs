@@ -25,6 +25,8 @@ use stead_proto::time::Instant;
 const MS: u64 = 1_000_000;
 /// The longest allowed time without a holder after the faults end.
 const TIMEOUT: u64 = 25_000 * MS;
+/// The same with a holder under an earlier plan. An intended holder that has often failed waits until the others back off as far.
+const PLAN_TIMEOUT: u64 = 120_000 * MS;
 const REPORTS_EVERY: u64 = 200 * MS;
 const PLANNER_EVERY: u64 = 500 * MS;
 const WWW: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 10));
@@ -212,7 +214,8 @@ impl World {
             return Ok(true);
         }
         let waited = self.now - calm;
-        match (waited > TIMEOUT, self.checks, served) {
+        let timeout = if self.served_since.is_some() { PLAN_TIMEOUT } else { TIMEOUT };
+        match (waited > timeout, self.checks, served) {
             (false, ..) => Ok(false),
             (true, Checks::Everything, None) => Err(Violation::NoHolder { waited_ms: waited / MS }),
             (true, Checks::Everything, Some(epoch)) => Err(Violation::PlanIgnored { epoch, plan }),
