@@ -208,8 +208,10 @@ impl World {
     fn is_over(&self) -> Result<bool, Violation> {
         let Some(calm) = self.calm_since else { return Ok(false) };
         let longest = self.longest_lease();
-        let (served, plan) = (self.served_epoch(), self.plans.last().map_or(0, |plan| plan.index));
-        let is_current = served.is_some_and(|epoch| epoch.plan == plan);
+        let (served, plan) = (self.holder(), self.plans.last().map_or(0, |plan| plan.index));
+        // A holder that the plan leaves out hands over by itself, which is not the lease's decision.
+        let is_left_out = |node| self.plans.last().is_some_and(|plan| plan.rank_from(node, 0).is_none());
+        let is_current = served.is_some_and(|(node, epoch)| epoch.plan == plan || is_left_out(node));
         if is_current && self.served_since.is_some_and(|since| self.now > since + longest + longest / 2) {
             return Ok(true);
         }
@@ -218,14 +220,14 @@ impl World {
         match (waited > timeout, self.checks, served) {
             (false, ..) => Ok(false),
             (true, Checks::Everything, None) => Err(Violation::NoHolder { waited_ms: waited / MS }),
-            (true, Checks::Everything, Some(epoch)) => Err(Violation::PlanIgnored { epoch, plan }),
+            (true, Checks::Everything, Some((_, epoch))) => Err(Violation::PlanIgnored { epoch, plan }),
             (true, Checks::TwoHolders, _) => Ok(true),
         }
     }
 
-    fn served_epoch(&self) -> Option<Epoch> {
+    fn holder(&self) -> Option<(NodeId, Epoch)> {
         let mut open = self.hosts.iter().enumerate().filter(|(host, _)| self.oracle.is_open(*host, self.now));
-        open.find_map(|(_, host)| host.lease.holding()).map(|(epoch, _)| epoch)
+        open.find_map(|(_, host)| Some((host.id, host.lease.holding()?.0)))
     }
 
     // ---- the network ----
