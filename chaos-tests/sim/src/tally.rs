@@ -32,14 +32,14 @@ impl Row {
     /// Appends the row to `file`, with the current commit.
     ///
     /// # Errors
-    /// If git does not answer, or the file cannot be written.
+    /// If the file cannot be written.
     pub fn enter(&self, file: &Path) -> io::Result<()> {
         let git = |arguments: &[&str]| {
-            let output = Command::new("git").args(arguments).output()?;
-            Ok::<_, io::Error>(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+            let output = Command::new("git").args(arguments).output().ok()?;
+            Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
         };
-        let commit = git(&["rev-parse", "--short=12", "HEAD"])?;
-        let changed = if git(&["status", "--porcelain"])?.is_empty() { "" } else { "+" };
+        let commit = git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or_else(|| "unknown".into());
+        let changed = if git(&["status", "--porcelain"]).unwrap_or_default().is_empty() { "" } else { "+" };
         let is_new = !file.exists();
         let mut ledger = OpenOptions::new().create(true).append(true).open(file)?;
         if is_new {
