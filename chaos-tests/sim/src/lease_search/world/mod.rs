@@ -93,6 +93,8 @@ struct World {
     ballot: Option<String>,
     calm_since: Option<u64>,
     served_since: Option<u64>,
+    /// Whether a node has served for a whole lease after the faults.
+    has_recovered: bool,
     oracle: Oracle,
     checks: Checks,
     digest: u64,
@@ -138,6 +140,7 @@ impl World {
             ballot: None,
             calm_since: None,
             served_since: None,
+            has_recovered: false,
             oracle,
             checks,
             digest: 0xcbf2_9ce4_8422_2325,
@@ -205,19 +208,21 @@ impl World {
     }
 
     /// A schedule ends when a node has served for a whole lease after the faults, and under the newest plan. A timeout is a violation.
-    fn is_over(&self) -> Result<bool, Violation> {
+    fn is_over(&mut self) -> Result<bool, Violation> {
         let Some(calm) = self.calm_since else { return Ok(false) };
         let longest = self.longest_lease();
         let (served, plan) = (self.holder(), self.plans.last().map_or(0, |plan| plan.index));
         // A holder that the plan leaves out hands over by itself, which is not the lease's decision.
         let is_left_out = |node| self.plans.last().is_some_and(|plan| plan.rank_from(node, 0).is_none());
         let is_current = served.is_some_and(|(node, epoch)| epoch.plan == plan || is_left_out(node));
-        if is_current && self.served_since.is_some_and(|since| self.now > since + longest + longest / 2) {
+        self.has_recovered |= served.is_some()
+            && self.served_since.is_some_and(|since| self.now > since + longest + longest / 2);
+        if is_current && self.has_recovered {
             return Ok(true);
         }
         let waited = self.now - calm;
-        let timeout = if self.served_since.is_some() { PLAN_TIMEOUT } else { TIMEOUT };
-        match (waited > timeout, self.checks, served) {
+        let timeout = if self.has_recovered { PLAN_TIMEOUT } else { TIMEOUT };
+        match (waited > timeout, self.checks, served.filter(|_| self.has_recovered)) {
             (false, ..) => Ok(false),
             (true, Checks::Everything, None) => Err(Violation::NoHolder { waited_ms: waited / MS }),
             (true, Checks::Everything, Some((_, epoch))) => Err(Violation::PlanIgnored { epoch, plan }),
