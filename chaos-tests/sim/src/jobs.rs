@@ -14,6 +14,9 @@ const STEP_MS: u64 = 250;
 const FAULTS_MS: u64 = 600_000;
 /// Without faults, the holder's jobs must run after this time.
 const RECOVERY_MS: u64 = 60_000;
+/// A planned move, whose jobs take their time. Unless the lease moves meanwhile, it is called off.
+const MOVE_EVERY_MS: u64 = 100_000;
+const MOVE_MS: u64 = 20_000;
 
 /// Messages that arrive late, in their order.
 #[derive(Debug)]
@@ -143,14 +146,14 @@ impl World {
         while let Some(order) = agent.orders.take(now_ms) {
             agent.placed = Some((order, agent.placed.map_or(*permit, |(_, inherited)| inherited)));
             *permit = match order.permit {
-                Permit::Run(at) => Some(at),
+                Permit::Run(at) | Permit::Finish(at) => Some(at),
                 Permit::Wait => *permit,
                 Permit::Stop => None,
             };
         }
         if let Some((order, inherited)) = agent.placed {
-            let may_run =
-                permit.is_some_and(|at| is_valid(at, now)) || matches!(order.permit, Permit::Run(_));
+            let may_run = permit.is_some_and(|at| is_valid(at, now))
+                || matches!(order.permit, Permit::Run(_) | Permit::Finish(_));
             let is_idle = *jobs == Jobs::Stopped && !may_run;
             agent.looks.put(
                 arrival_ms(),
@@ -160,7 +163,7 @@ impl World {
         while let Some(seen) = agent.looks.take(now_ms) {
             agent.permits.take(&seen);
         }
-        let order = agent.permits.decide(now, agent.role(node, self.lease));
+        let order = agent.permits.decide(now, agent.role(node, self.lease, now_ms));
         agent.orders.put(arrival_ms(), order);
         let heard_ms = agent.heard.map(|report| report.sent_ms);
         let report = Report { sent_ms: now_ms, is_idle: agent.permits.is_idle(now), heard_ms };
@@ -174,8 +177,10 @@ impl Agent {
         Self { permits: Permits::new(rules), frozen_until_ms: 0, orders, placed: None, looks, heard }
     }
 
-    fn role(&self, me: usize, lease: Option<(usize, u64)>) -> Role {
+    fn role(&self, me: usize, lease: Option<(usize, u64)>, now_ms: u64) -> Role {
+        let is_moving = now_ms < FAULTS_MS && now_ms % MOVE_EVERY_MS < MOVE_MS;
         match lease {
+            Some((holder, _)) if holder == me && is_moving => Role::Finishing,
             Some((holder, since_ms)) if holder == me => {
                 let is_idle = |report: &Report| {
                     report.is_idle && report.heard_ms.get(me).is_some_and(|ms| *ms >= since_ms)

@@ -50,6 +50,8 @@ pub struct Decided {
     pub jobs: BTreeMap<Name, Order>,
     /// The endpoints whose last changes it should send.
     pub handovers: BTreeMap<Name, Handover>,
+    /// The endpoints whose data it may write.
+    pub written: BTreeSet<Name>,
 }
 
 /// The parts of one server that effects change directly.

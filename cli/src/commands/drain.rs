@@ -2,10 +2,10 @@
 
 use super::shared::change::{finish, holds_nothing, order, until};
 use super::shared::lookup::no_such_node;
+use super::shared::moves::move_files_off;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::Done;
 use clap::Args;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
@@ -15,6 +15,8 @@ use stead_proto::order::Act;
 /// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+A site with files, SQLite or Redis is moved first, as by `stead move`. If that is called off, the server is not drained.
+
 Examples:
   stead drain b && ssh b reboot
   stead undrain b     # afterwards")]
@@ -24,6 +26,9 @@ pub(super) struct DrainArgs {
     /// Return once the change is stored; do not wait until all endpoints have moved
     #[arg(long)]
     no_wait: bool,
+    /// Drain it even if the last changes of the site's files do not arrive elsewhere
+    #[arg(long)]
+    force: bool,
 }
 
 /// Allow a drained server to serve endpoints again
@@ -41,7 +46,13 @@ pub(super) struct UndrainArgs {
 
 pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Exit, Failure> {
     let node = &args.node;
-    let (mut done, id) = set_standing(session, node, true).await?;
+    let id = find(session, node).await?;
+    if !args.force {
+        move_files_off(session, id).await?;
+    }
+    let text = format!("{node} is drained");
+    let mut done =
+        order(session, Act::Drain { node: id, drained: true }, &session.ask_again().await, text).await?;
     if !args.no_wait {
         let free = |agreement: &Agreement<'_>| holds_nothing(agreement, id);
         done.carried_out = Some(until(session, &format!("waiting until {node} serves nothing"), free).await);
@@ -51,17 +62,15 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Exit, F
 
 pub(super) async fn undrain(session: &Session, args: &UndrainArgs) -> Result<Exit, Failure> {
     let node = &args.node;
-    let (done, _) = set_standing(session, node, false).await?;
+    let act = Act::Drain { node: find(session, node).await?, drained: false };
+    let done =
+        order(session, act, &session.ask_again().await, format!("{node} may serve endpoints again")).await?;
     finish(session, &done)
 }
 
-async fn set_standing(session: &Session, node: &Name, drained: bool) -> Result<(Done, NodeId), Failure> {
+async fn find(session: &Session, node: &Name) -> Result<NodeId, Failure> {
     session.submitter()?;
     let answers = session.ask().await;
     let (state, _) = state(&Agreement::of(&answers))?;
-    let id = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?.id;
-    let text =
-        if drained { format!("{node} is drained") } else { format!("{node} may serve endpoints again") };
-    let done = order(session, Act::Drain { node: id, drained }, &answers, text).await?;
-    Ok((done, id))
+    Ok(state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?.id)
 }

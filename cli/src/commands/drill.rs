@@ -5,6 +5,7 @@
 //! shows the command to run.
 
 use super::shared::change::{order, until_within};
+use super::shared::moves::{Move, Outcome};
 use super::shared::session::{Interruption, Session, ms};
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
@@ -106,6 +107,8 @@ struct Drill {
     pages: usize,
     /// What was wrong with one of them.
     page_problem: Option<String>,
+    /// Why the holder has called a move off.
+    called_off: Option<String>,
     /// Whether both moves succeeded within the time limit, and the pages worked.
     passed: bool,
     /// Whether a signal ended the drill early. The endpoint is still moved back.
@@ -143,10 +146,15 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     let mut interruption = Interruption::catch_signals(session)?;
     let begun = Instant::now();
     let sent = step(session, endpoint, order::Drill::There(to.0), &answers).await;
-    sent.map_err(|failure| if let Failure::Unknown(why) = failure { lost(why) } else { failure })?;
+    let index =
+        sent.map_err(|failure| if let Failure::Unknown(why) = failure { lost(why) } else { failure })?;
     let (mut there_ms, mut databases_followed) = (None, databases.is_empty());
+    let mut called_off = None;
     let stay = async {
-        there_ms = is_served_within(session, endpoint, to.0, within).await.then(|| ms(begun.elapsed()));
+        called_off = why_called_off(session, endpoint, to.0, index).await;
+        if called_off.is_none() && is_served_within(session, endpoint, to.0, within).await {
+            there_ms = Some(ms(begun.elapsed()));
+        }
         if there_ms.is_some() {
             databases_followed = are_protected_on(session, &databases, &to.1).await;
             let arrived = Instant::now();
@@ -173,7 +181,11 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     }
     let begun = Instant::now();
     let back = async {
-        step(session, endpoint, order::Drill::Back(from.0), &answers).await?;
+        let index = step(session, endpoint, order::Drill::Back(from.0), &answers).await?;
+        if let Some(why) = why_called_off(session, endpoint, from.0, index).await {
+            (called_off, databases_followed) = (Some(why), false);
+            return Ok(None);
+        }
         let back_ms = is_served_within(session, endpoint, from.0, within).await.then(|| ms(begun.elapsed()));
         databases_followed &=
             back_ms.is_some() && !interrupted && are_protected_on(session, &databases, &from.1).await;
@@ -215,6 +227,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
             && back_ms.is_some()
             && longest <= args.within.or(longest),
         page_problem,
+        called_off,
         interrupted,
         incident: incident(&answers, endpoint),
     };
@@ -232,13 +245,31 @@ async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(OutageProbe, O
     Some((fresh, OutageProbe::by_name(name_servers, host, *port, ttl).await?))
 }
 
+/// Returns its log index.
 async fn step(
     session: &Session,
     endpoint: &Name,
     step: order::Drill,
     answers: &Answers,
-) -> Result<(), Failure> {
-    order(session, Act::Drill { endpoint: endpoint.clone(), step }, answers, String::new()).await.map(drop)
+) -> Result<Option<u64>, Failure> {
+    Ok(order(session, Act::Drill { endpoint: endpoint.clone(), step }, answers, String::new()).await?.index)
+}
+
+/// Waits while the holder stops its jobs and sends its last changes.
+async fn why_called_off(
+    session: &Session,
+    endpoint: &Name,
+    to: NodeId,
+    order: Option<u64>,
+) -> Option<String> {
+    let answers = session.ask_again().await;
+    if Agreement::of(&answers).state()?.site.files.is_empty() {
+        return None;
+    }
+    match (Move { endpoint: endpoint.clone(), to }).wait(session, order).await? {
+        Outcome::CalledOff(why) => Some(why),
+        Outcome::Moved => None,
+    }
 }
 
 async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, within: Duration) -> bool {
@@ -386,6 +417,9 @@ fn render(drill: &Drill) -> String {
     };
     if drill.routed {
         text.push_str(", until new visitors reached the server");
+    }
+    if let Some(why) = &drill.called_off {
+        text.push_str(&format!("; the move was called off: {why}"));
     }
     if let Some(problem) = &drill.page_problem {
         text.push_str(&format!("; {WRONG_PAGE} on {to}: {problem}"));

@@ -1,7 +1,8 @@
 //! `stead move`.
 
-use super::shared::change::{finish, order, until};
+use super::shared::change::{finish, order};
 use super::shared::lookup::{no_such_endpoint, no_such_node};
+use super::shared::moves::{Move, Outcome};
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
@@ -9,6 +10,7 @@ use crate::features::pages::view::describe;
 use crate::output::note;
 use crate::view;
 use clap::Args;
+use stead_proto::features::files::handover::CALL_OFF_SINCE;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 
@@ -17,6 +19,8 @@ use stead_proto::order::Act;
 /// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+If the last changes of the site's files, SQLite or Redis do not arrive, the move is called off, and the command fails.
+
 Examples:
   stead move www --to b
   stead move www --to b --no-wait     # do not wait until b serves it")]
@@ -29,13 +33,16 @@ pub(super) struct MoveArgs {
     /// Return once the change is stored; do not wait until the server serves the endpoint
     #[arg(long)]
     no_wait: bool,
+    /// Move it even if the last changes do not arrive; the old server keeps them
+    #[arg(long)]
+    force: bool,
 }
 
 pub(super) async fn run(session: &Session, args: &MoveArgs) -> Result<Exit, Failure> {
     let MoveArgs { endpoint, to, .. } = args;
     session.submitter()?;
     let answers = session.ask().await;
-    let target = {
+    let (target, can_call_off) = {
         let agreement = Agreement::of(&answers);
         let (state, _) = state(&agreement)?;
         let spec = state.site.endpoints.get(endpoint).ok_or_else(|| no_such_endpoint(state, endpoint))?;
@@ -58,17 +65,24 @@ pub(super) async fn run(session: &Session, args: &MoveArgs) -> Result<Exit, Fail
                 unfit.join("; it ")
             )));
         }
-        member.id
+        (member.id, state.version >= CALL_OFF_SINCE)
     };
-    let act = Act::Move { endpoint: endpoint.clone(), to: target };
+    let planned = Move { endpoint: endpoint.clone(), to: target };
+    if !args.force {
+        planned.check(session).await?;
+    }
+    let act = if args.force && can_call_off {
+        Act::ForceMove { endpoint: endpoint.clone(), to: target }
+    } else {
+        planned.act()
+    };
     let mut done = order(session, act, &answers, format!("{endpoint} is moved to {to}")).await?;
     if !args.no_wait {
-        let serves = |agreement: &Agreement<'_>| {
-            let holding = agreement.holding(endpoint);
-            holding.agreed && holding.serving == [target].into()
-        };
-        done.carried_out =
-            Some(until(session, &format!("waiting until {to} serves {endpoint}"), serves).await);
+        let outcome = planned.wait(session, done.index).await;
+        if let Some(Outcome::CalledOff(why)) = &outcome {
+            return Err(planned.called_off(why));
+        }
+        done.carried_out = Some(outcome.is_some());
     }
     finish(session, &done)
 }

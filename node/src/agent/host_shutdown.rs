@@ -22,7 +22,7 @@ pub(super) async fn register() {
     }
     let mut command = Command::new("systemd-run");
     command.args(["--unit=stead-shutdown", "--description=Hand the site over before a shutdown"]);
-    for property in ["After=multi-user.target stead.service", "TimeoutStopSec=20", STOP] {
+    for property in ["After=multi-user.target stead.service", "TimeoutStopSec=90", STOP] {
         command.args(["--property", property]);
     }
     command.args(["--no-block", "--remain-after-exit", "/bin/true"]);

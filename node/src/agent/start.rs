@@ -50,7 +50,7 @@ use crate::{log_events, metrics};
 /// How long a leader that stops waits for a slow voter. It serves meanwhile.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Less than systemd waits for the agent at a shutdown.
-const HANDED_OVER_WITHIN: Duration = Duration::from_secs(15);
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(78);
 
 /// What the steps of the start share.
 struct Starting<'a> {

@@ -45,7 +45,8 @@ pub(crate) fn start(
         )
         .run(),
     );
-    tasks.spawn(files::run(context.clone(), calls.files, reads.files, links.handovers.subscribe()));
+    let orders = files::Orders { held: links.held.subscribe(), handovers: links.handovers.subscribe() };
+    tasks.spawn(files::run(context.clone(), calls.files, reads.files, orders));
     tasks.spawn(
         firewall::Keeper::new(
             context.clone(),

@@ -50,6 +50,12 @@ impl Stamp {
         Self { inode: file.ino(), bytes: file.len(), changed_ns }
     }
 
+    /// Whether any change after the kernel's tick at this time would show. It is true sooner than [`Self::is_settled`].
+    #[cfg(target_os = "linux")]
+    pub(crate) const fn is_before(self, tick: rustix::time::Timespec) -> bool {
+        self.changed_ns < tick.tv_sec.saturating_mul(1_000_000_000).saturating_add(tick.tv_nsec)
+    }
+
     /// Whether any further change would show. The kernel's times have a resolution of up to 10 ms.
     pub(crate) fn is_settled(self, now_unix_ms: u64) -> bool {
         u64::try_from(self.changed_ns / 1_000_000).is_ok_and(|changed_ms| {

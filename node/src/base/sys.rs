@@ -3,9 +3,12 @@
 //! **Invariant.** All of the crate's unsafe code is here, and each block has a safety argument.
 #![allow(unsafe_code)]
 
+use rustix::process::{Gid, Uid};
+use rustix::thread::{self, CapabilitySet, CapabilitySets};
 use socket2::SockAddr;
 use std::{
     io,
+    ops::Range,
     os::fd::{AsFd, AsRawFd as _, OwnedFd},
 };
 use tokio::io::{Interest, unix::AsyncFd};
@@ -216,6 +219,62 @@ pub(crate) fn confine(command: &mut tokio::process::Command) -> io::Result<()> {
         command.pre_exec(install);
     }
     Ok(())
+}
+
+/// All that a program keeps of the agent's rights.
+pub(crate) struct Sandbox {
+    /// It starts there.
+    pub(crate) directory: std::fs::File,
+    pub(crate) user: Uid,
+    pub(crate) group: Gid,
+    pub(crate) other_groups: Vec<Gid>,
+    /// Only root keeps any.
+    pub(crate) capabilities: CapabilitySet,
+    /// The rules of landlock(7), if the kernel has that.
+    pub(crate) paths: Option<OwnedFd>,
+    pub(crate) filter: Vec<libc::sock_filter>,
+}
+
+/// Makes `command` start in a sandbox. An agent that is not root keeps its user.
+pub(crate) fn start_in(mut sandbox: Sandbox, command: &mut tokio::process::Command) {
+    let enter = move || {
+        let Sandbox { user, group, capabilities: kept, .. } = sandbox;
+        rustix::process::fchdir(&sandbox.directory)?;
+        if rustix::process::geteuid().is_root() {
+            thread::set_thread_groups(&sandbox.other_groups)?;
+            thread::set_thread_res_gid(group, group, group)?;
+            thread::set_thread_res_uid(user, user, user)?;
+        }
+        let kept = kept & thread::capabilities(None)?.permitted;
+        let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() };
+        thread::set_capabilities(None, sets)?;
+        // This also keeps `execve` from giving root its capabilities back.
+        thread::set_no_new_privs(true)?;
+        if let Some(paths) = &sandbox.paths {
+            // SAFETY: it takes an open descriptor and a number, and touches no memory.
+            if unsafe { libc::syscall(libc::SYS_landlock_restrict_self, paths.as_raw_fd(), 0) } != 0 {
+                return Err(io::Error::last_os_error());
+            }
+        }
+        install_filter(&mut sandbox.filter)
+    };
+    // SAFETY: `enter` only makes system calls. It allocates nothing, takes no lock and cannot panic.
+    unsafe {
+        command.pre_exec(enter);
+    }
+}
+
+/// Takes or releases a shared lock on some bytes, without waiting. Unlike a traditional one, it belongs to this open file,
+/// and outlasts the closing of others (`F_OFD_SETLK` of fcntl(2)).
+pub(crate) fn set_shared_lock(file: &impl AsFd, bytes: Range<i64>, is_held: bool) -> io::Result<()> {
+    // SAFETY: `struct flock` consists of numbers, and zero means "from the start of the file".
+    let mut lock = unsafe { core::mem::zeroed::<libc::flock>() };
+    lock.l_type =
+        (if is_held { libc::F_RDLCK } else { libc::F_UNLCK }).try_into().map_err(io::Error::other)?;
+    (lock.l_start, lock.l_len) = (bytes.start, bytes.end - bytes.start);
+    // SAFETY: the kernel reads `lock`, which outlives the call.
+    let result = unsafe { libc::fcntl(file.as_fd().as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Runs `work` with the file permissions of a user and a group, on this thread alone (setfsuid(2)). Unlike a change of

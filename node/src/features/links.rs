@@ -1,6 +1,6 @@
 //! The channels between single features and the rest of the agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stead_proto::admin::FallbackSeen;
 use stead_proto::features::files::handover::Handover;
@@ -25,6 +25,8 @@ pub(crate) struct Links {
     pub(crate) bans: watch::Sender<Bans>,
     pub(crate) jobs: watch::Sender<BTreeMap<Name, Order>>,
     pub(crate) handovers: watch::Sender<BTreeMap<Name, Handover>>,
+    /// The endpoints that this server holds.
+    pub(crate) held: watch::Sender<BTreeSet<Name>>,
     /// Whether the machine shuts down.
     pub(crate) is_shutting_down: watch::Sender<bool>,
 

@@ -119,12 +119,13 @@ impl Lease {
     }
 
     /// A plan that was proposed before a takeover may be committed after it. Then the new holder takes over again under
-    /// that plan, with this epoch, so that the takeover can be recorded.
+    /// that plan, with this epoch, so that the takeover can be recorded. So does a holder that has declined a move.
     fn repeated_takeover(&self, view: &View<'_>) -> Option<Epoch> {
         let (held, plan) = (self.held_lease.as_ref()?.request.epoch, view.valid_plan()?);
-        let is_missed = held.rank > 0 && (plan.renews?..plan.index).contains(&held.plan);
+        let is_missed = held.rank > 0 && (plan.origin()..plan.index).contains(&held.plan);
+        let is_declined = held.plan < self.declined_order && plan.origin() == self.declined_order;
         let epoch = plan.epoch(plan.rank_from(view.me, 0)?);
-        (is_missed && self.voter.floor().is_none_or(|floor| epoch > floor)).then_some(epoch)
+        ((is_missed || is_declined) && self.voter.floor().is_none_or(|floor| epoch > floor)).then_some(epoch)
     }
 
     /// Extends the lease as far as the agreements allow.

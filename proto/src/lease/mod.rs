@@ -168,6 +168,8 @@ pub struct Lease {
     release_retry: Option<ReleaseRetry>,
     /// The highest epoch that this node asked for since its start.
     asked: Epoch,
+    /// See [`Lease::stay`].
+    declined_order: u64,
     /// See [`Lease::take_delay`].
     delay: Span,
     wake: Instant,
@@ -202,6 +204,7 @@ impl Lease {
             held_lease,
             request: None,
             release_retry: None,
+            declined_order: 0,
             delay: Span::ZERO,
             wake: now,
         }
@@ -267,6 +270,12 @@ impl Lease {
             self.close_and_release(now, view, Some(to), out);
         }
         self.advance(now, view, out);
+    }
+
+    /// Declines the move with this log index. The holder takes over again under that plan, so that the log names it again.
+    pub fn stay(&mut self, now: Instant, view: &View<'_>, order: u64, out: &mut Vec<Output>) {
+        self.declined_order = order;
+        self.tick(now, view, out);
     }
 
     /// Releases the lease, if held, because the agent stops or the endpoint was removed.

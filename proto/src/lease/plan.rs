@@ -84,6 +84,12 @@ pub enum PlanError {
 }
 
 impl Plan {
+    /// The log index of the first plan, or of the last move that an operator has ordered. From mesh version 16 on.
+    #[must_use]
+    pub fn origin(&self) -> u64 {
+        self.renews.unwrap_or(self.index)
+    }
+
     #[must_use]
     pub fn lease(&self) -> Span {
         Span::from_ms(u64::from(self.lease_ms))

@@ -257,8 +257,10 @@ pub enum Task {
     DatabasePeers(BTreeMap<NodeId, Peer>),
     /// Run or stop the jobs of each endpoint. The result is [`Observation::Jobs`].
     Jobs(BTreeMap<Name, permits::Order>),
-    /// Send the last changes of these endpoints' SQLite databases. The result is [`Observation::Sent`].
+    /// Send the last changes of these endpoints' data. The result is [`Observation::Sent`].
     SendLastChanges(BTreeMap<Name, Handover>),
+    /// This server holds these endpoints, so changes to their SQLite and Redis data are the site's.
+    Write(BTreeSet<Name>),
     /// Close the SSH port for these sources, instead of the earlier ones.
     Ban(Bans),
     /// Log in to another server, or connect to its ports. The result is [`Event::AccessChecked`].

@@ -13,6 +13,7 @@ use crate::features::database::observed::OwnDatabases;
 use crate::features::database::{self, DatabasesSeen};
 use crate::features::fence::attempts::Attempts;
 use crate::features::files::FilesSeen;
+use crate::features::files::handover::Obstacle;
 use crate::features::files::observed::OwnFiles;
 use crate::features::firewall::FirewallSeen;
 use crate::features::firewall::observed::OwnFirewall;
@@ -78,10 +79,11 @@ pub enum Observation {
     Rebuild(Option<RebuildSeen>),
     /// This server's release beside that of the reference; `None` if it has none.
     Release(Option<Box<Comparison>>),
-    /// The successor has the last changes of a SQLite database, for the handover that began then.
+    /// Whether the successor has the last changes of a database or directory, for the handover that began then.
     Sent {
         name: Name,
         begun: Instant,
+        result: Result<(), Obstacle>,
     },
     /// This server's part in the sync whose order has this log index.
     Sync {
@@ -210,8 +212,8 @@ impl Mesh {
                 }
                 Reaction::BOTH
             }
-            Observation::Sent { name, begun } => {
-                self.handovers.take_sent(&name, begun);
+            Observation::Sent { name, begun, result } => {
+                self.handovers.take_sent(&name, begun, result);
                 Reaction::RECONSIDER
             }
         }
@@ -222,7 +224,12 @@ impl Mesh {
         let (context, features) = (self.context(), &self.features);
         let full_for = features.disks.full_since(&self.state).map(|since| now.since(since));
         let full_ms = full_for.map(|span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
-        let upkeep = UpkeepSeen { full_ms, release: features.release.seen(now), ..features.upkeep.clone() };
+        let upkeep = UpkeepSeen {
+            full_ms,
+            release: features.release.seen(now),
+            called_off: self.handovers.called_off().clone(),
+            ..features.upkeep.clone()
+        };
         Report {
             fenced: features.fence.uncommitted_results(),
             forwarder: self.forwarder_seen(now),
@@ -259,10 +266,8 @@ impl Mesh {
     pub(super) fn run_jobs(&mut self, now: Instant, next: Place, out: &mut Vec<Effect>) {
         let tenure = |name: &Name| {
             let (is_leaving, is_data_writable) = (self.handovers.has(name), self.is_data_writable(now, name));
-            Some((
-                name.clone(),
-                Tenure { since: self.leases.held_since(now, name)?, is_leaving, is_data_writable },
-            ))
+            let (since, may_finish) = (self.leases.held_since(now, name)?, self.may_jobs_finish(name));
+            Some((name.clone(), Tenure { since, is_leaving, may_finish, is_data_writable }))
         };
         let tenures = self.serving().keys().filter_map(tenure).collect();
         let mut jobs = core::mem::take(&mut self.features.jobs);
@@ -336,20 +341,21 @@ impl Mesh {
         }
     }
 
-    /// Whether visitors could not write here, would miss data, or would get a release that is being installed.
+    /// Whether visitors could not write here, or would get a release that is being installed.
     pub(super) fn has_bad_data(&self) -> bool {
-        self.features.disks.full_since(&self.state).is_some()
-            || self.features.files.holds_mistake(self.context())
-            || self.features.release.is_changing()
+        self.features.disks.full_since(&self.state).is_some() || self.features.release.is_changing()
     }
 
+    /// Whether the changes of a database are held. A directory goes on passing new files on.
     pub(super) fn holds_mistake_in(&self, files: &Name) -> bool {
         self.features.files.is_held(files)
+            && self.state.site.files.get(files).is_some_and(|spec| spec.writer().is_some())
     }
 
-    /// Whether this server's data may be of any age.
-    pub(super) fn lacks_data(&self) -> bool {
+    /// Whether this server's data may be of any age, or a mistake. It takes over last, but a holder stays.
+    pub(super) fn has_doubtful_data(&self) -> bool {
         self.features.files.lacks_database(&self.state.site)
+            || self.features.files.holds_mistake(self.context())
     }
 
     /// Whether a peer's fresh report shows none of these problems.

@@ -64,7 +64,11 @@ fn succeed(
         .into_iter()
         .find(|node| witnesses(*node).len() >= state.config.takeover_quorum())?;
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
-    let (because, cause) = cause(state, inventory, name, spec, plan)
+    let called_off =
+        inventory.live_report(successor).and_then(|report| report.called_off(name, plan.origin()));
+    let (because, cause) = called_off
+        .map(|why| Cause::CalledOff { why: bounded_text(why) })
+        .or_else(|| cause(state, inventory, name, spec, plan))
         .map_or_else(Default::default, |cause| stored(state.version, cause));
     let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
     Some((order(state, inventory, name, spec, Some(successor)), reason))

@@ -350,6 +350,13 @@ impl Report {
         self.upkeep.as_ref()?.configuration.get(name)
     }
 
+    /// Why it has called off the move that the log entry `order` asks for, if it has.
+    #[must_use]
+    pub fn called_off(&self, endpoint: &Name, order: u64) -> Option<&str> {
+        let last = self.upkeep.as_ref()?.called_off.get(endpoint)?;
+        (last.order == order).then_some(&last.why)
+    }
+
     /// See [`upkeep::UpkeepSeen::full_ms`].
     #[must_use]
     pub fn full_ms(&self) -> Option<u32> {

@@ -1,4 +1,4 @@
-//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, and its release.
+//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, its release, and moves that it has called off.
 
 use crate::codec::versions::is_default;
 pub use crate::features::configuration::ConfigurationSeen;
@@ -22,4 +22,16 @@ pub struct UpkeepSeen {
     pub pings: BTreeMap<Name, Option<String>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub release: Option<Box<ReleaseSeen>>,
+    /// By endpoint: the last move that this node has called off since it took over.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub called_off: BTreeMap<Name, CalledOff>,
+}
+
+/// A move that would have lost data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CalledOff {
+    /// The log index of the operator's order.
+    pub order: u64,
+    /// What is wrong, and what to do.
+    pub why: String,
 }

@@ -333,6 +333,9 @@ sentences! {
         QuarantineEnded { by: Name, node: String } = "{by} ended the quarantine of {node}";
         DatabaseSalvaged { from: String, to: String }
             = "{to} has the best copy, and replaces the isolated primary {from}. The last commits may be lost";
+
+        // Endpoints.
+        MoveCalledOff { to: String, why: String } = "the move to {to} was called off: {why}";
     }
 }
 
@@ -373,6 +376,7 @@ sentences! {
 
         // Takeovers.
         PageFailed { node: String, what: String } = "on {node}, {what}";
+        CalledOff { why: String } = "the move was called off: {why}";
     }
 }
 

@@ -140,6 +140,9 @@ pub struct State {
     /// See [`State::is_quarantined`]. An isolation replaces a quarantine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quarantines: BTreeMap<NodeId, Quarantine>,
+    /// By endpoint: the log index of the last move that its holder may not call off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub forced_moves: BTreeMap<Name, u64>,
 }
 
 /// One version of the site.
@@ -199,6 +202,7 @@ impl State {
             files: BTreeMap::new(),
             releases: Releases::default(),
             quarantines: BTreeMap::new(),
+            forced_moves: BTreeMap::new(),
         }
     }
 

@@ -108,6 +108,8 @@ pub enum Act {
     Sync { from: NodeId, fingerprint: Digest },
     /// Trust a server in quarantine again.
     EndQuarantine(NodeId),
+    /// Move an endpoint to a node, even if the holder's last changes do not arrive there.
+    ForceMove { endpoint: Name, to: NodeId },
 }
 
 /// The steps of a drill.
@@ -127,6 +129,7 @@ impl Act {
     pub const fn role_min(&self) -> OperatorRole {
         match self {
             Self::Move { .. }
+            | Self::ForceMove { .. }
             | Self::Drain { .. }
             | Self::Isolate { .. }
             | Self::Drill { .. }
@@ -161,7 +164,7 @@ impl Act {
         match self {
             Self::Apply { .. } => "apply",
             Self::Rollback { .. } => "rollback",
-            Self::Move { .. } => "move",
+            Self::Move { .. } | Self::ForceMove { .. } => "move",
             Self::Drain { drained: true, .. } => "drain",
             Self::Drain { drained: false, .. } => "undrain",
             Self::Admit(_) => "admit",

@@ -66,6 +66,11 @@ impl State {
             }
             Act::Rollback { base, to } => self.roll_back(index, base, to, &operator, unix_ms)?,
             Act::Move { endpoint, to } => self.move_to(index, &endpoint, to, &operator, unix_ms)?,
+            Act::ForceMove { endpoint, to } => {
+                let outcome = self.move_to(index, &endpoint, to, &operator, unix_ms)?;
+                self.forced_moves.insert(endpoint, index);
+                outcome
+            }
             Act::Drain { node, drained } => self.set_standing(index, node, drained, &operator, unix_ms)?,
             Act::Admit(member) => match self.replaced_by_ticket(&key) {
                 Some(old) => self.admit_replacement(index, old, *member, unix_ms)?,
@@ -159,6 +164,7 @@ impl State {
         self.adapt_releases(&site);
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
+        self.forced_moves.retain(|name, _| site.endpoints.contains_key(name));
         self.files.retain(|name, _| site.files.contains_key(name));
         self.backups.retain(|name, _| site.backups.contains_key(name));
         // A version that failed gets another try if it is applied again after a different one.

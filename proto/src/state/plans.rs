@@ -46,7 +46,7 @@ impl State {
         let renewed = self.plans.get(endpoint).filter(|parent| {
             self.version >= ALWAYS_RENEWS_SINCE || (self.version >= RENEWS_SINCE && keeps_holder(parent))
         });
-        let renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
+        let renews = renewed.map(Plan::origin);
         let plan = Plan { index, lease_ms, seats, renews };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;
         let moved = self.check_reason(endpoint, &plan.seats, reason)?;
@@ -100,6 +100,9 @@ impl State {
                     return Err(Reason::NotSucceeded { signed, voters: self.config.voters.len(), needed });
                 }
                 let cause = Cause::of(cause.clone(), because);
+                if let Cause::CalledOff { why } = cause {
+                    return Ok(Some(IncidentText::MoveCalledOff { to: self.name_of(holder), why }));
+                }
                 Ok(Some(IncidentText::Moved { from: self.name_of(holder), to: self.name_of(first), cause }))
             }
         }

@@ -120,7 +120,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 92] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 149] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 150] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -271,10 +271,11 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 149] {
         Quarantined { node: text() };
         QuarantineEnded { by: name("me"), node: text() };
         DatabaseSalvaged { from: text(), to: text() };
+        MoveCalledOff { to: text(), why: text() };
     )
 }
 
-fn causes() -> [(&'static str, Cause); 17] {
+fn causes() -> [(&'static str, Cause); 18] {
     every!(Cause:
         Said { text: text() };
         Isolated { node: text() };
@@ -293,6 +294,7 @@ fn causes() -> [(&'static str, Cause); 17] {
         TiebreakerChanged;
         DiskFull { node: text() };
         PageFailed { node: text(), what: text() };
+        CalledOff { why: text() };
     )
 }
 

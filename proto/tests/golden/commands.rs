@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 27] {
+fn acts() -> [(&'static str, Act); 28] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -44,6 +44,7 @@ fn acts() -> [(&'static str, Act); 27] {
         Files { name: name("up"), order: stead_proto::features::files::brake::FilesOrder::Reject };
         Sync { from: NodeId(300), fingerprint: [7; 32] };
         EndQuarantine(NodeId(300));
+        ForceMove { endpoint: name("www"), to: NodeId(300) };
     )
 }
 

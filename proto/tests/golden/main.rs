@@ -27,6 +27,7 @@ mod jobs;
 mod largest;
 mod lengths;
 mod messages;
+mod moves;
 mod notify;
 mod pages;
 mod parts;
@@ -73,6 +74,7 @@ pub(crate) fn all() -> Samples {
     release::add(&mut samples);
     hostile::add(&mut samples);
     lengths::add(&mut samples);
+    moves::add(&mut samples);
     samples
 }
 

@@ -42,7 +42,7 @@ const UNREACHED: [(&str, &str); 18] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 118] = [
+const PROPOSED: [&str; 119] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -161,6 +161,7 @@ const PROPOSED: [&str; 118] = [
     "Quarantined",
     "QuarantineEnded",
     "DatabaseSalvaged",
+    "MoveCalledOff",
 ];
 
 /// One command and the state that it is applied to.

@@ -75,6 +75,7 @@ fn state() -> State {
         rollouts: BTreeMap::new(),
         releases: Default::default(),
         quarantines: BTreeMap::new(),
+        forced_moves: BTreeMap::new(),
         files: BTreeMap::new(),
     }
 }

@@ -47,11 +47,14 @@ fn a_server_that_copies_nothing_takes_over_last_and_a_holder_stays() {
 }
 
 #[test]
-fn a_holder_with_a_held_mistake_hands_over_to_a_good_copy() {
+fn a_held_change_moves_no_healthy_site_and_a_failing_one_goes_to_a_good_copy() {
     let held = FilesSeen { files: 1, is_held: true, problem: Some("holds".into()), ..FilesSeen::default() };
     let (mut world, holder) = with_database();
     let (also_held, good) = (others(&world, holder)[0], others(&world, holder)[1]);
     report(&mut world, also_held, held.clone());
     report(&mut world, holder, held);
+    assert_eq!(world.holders(), [holder]);
+    world.service(holder, false);
+    world.run_ms(2_000);
     assert_eq!(world.holders(), [good]);
 }

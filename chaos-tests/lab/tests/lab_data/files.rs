@@ -133,7 +133,7 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
 
 #[needs(root, "pg_lsclusters", "sqlite3")]
 #[test]
-fn a_mistake_on_the_holder_moves_the_site_and_waits_for_the_operator() {
+fn a_mistake_on_the_holder_waits_for_the_operator_and_only_force_moves_it() {
     run(|lab| {
         let on = vec!["a".parse()?, "b".parse()?];
         let directory = FilesSpec {
@@ -165,6 +165,16 @@ fn a_mistake_on_the_holder_moves_the_site_and_waits_for_the_operator() {
 
         inside(lab, 0, &format!("rm shop.db*; {}", add(35)))?;
         lab.until_status_says("a has a database shop that is damaged, replaced or much smaller")?;
+        let refusal =
+            lab.stead("move www --to b").err().map(|error| format!("{error:#}")).unwrap_or_default();
+        ensure!(refusal.contains("a change of shop is held"), "{refusal}");
+        let to = lab.mesh.player(1)?.id;
+        lab.order(&Act::Move { endpoint: "www".parse()?, to })?;
+        lab.until("the move is called off", |lab| {
+            Ok(lab.stead("incidents")?.contains("was called off").then_some(()))
+        })?;
+        ensure!(lab.mesh.holder() == Some(0), "the site has moved");
+        lab.stead("move www --to b --force")?;
         until_served_by(lab, 1)?;
         inside(lab, 1, &add(100))?;
         until(
@@ -182,18 +192,21 @@ fn a_mistake_on_the_holder_moves_the_site_and_waits_for_the_operator() {
             1,
             "cp .stead-shop.db.snapshot ../new; sqlite3 ../new 'delete from notes where rowid > 500'; mv ../new shop.db",
         )?;
-        until_served_by(lab, 0)?;
+        lab.until_status_says("b has a database shop that is damaged, replaced or much smaller")?;
         lab.until("the change is accepted", |lab| lab.stead("files accept shop --yes").map(Some))?;
         until(lab, 0, &format!("{}; test $({}) = ok", has(500), sql("pragma integrity_check")))?;
         lab.stead(&format!("files restore shop --at {before} --yes"))?;
         (0..2).try_for_each(|server| until(lab, server, &has(600)))?;
 
-        inside(lab, 0, "rm photos/*")?;
-        lab.until_status_says("a has lost many files of photos at once")?;
-        until_served_by(lab, 1)?;
-        inside(lab, 1, "test $(ls photos | wc -l) = 40")?;
+        inside(lab, 1, "rm photos/*")?;
+        lab.until_status_says("b has lost many files of photos at once")?;
+        inside(lab, 0, "test $(ls photos | wc -l) = 40")?;
         lab.stead("files reject photos")?;
-        until(lab, 0, "test $(ls photos | wc -l) = 40")
+        until(lab, 1, "test $(ls photos | wc -l) = 40")?;
+
+        inside(lab, 1, &format!("{}; head -c 30000000 /dev/urandom > photos/last", add(1)))?;
+        lab.stead("move www --to a")?;
+        inside(lab, 0, &format!("{}; test -s photos/last", has(601))).map(drop)
     });
 }
 

@@ -84,7 +84,7 @@ pub(super) fn delete_uploads(world: &mut World) -> anyhow::Result<()> {
         has_all(server).and(has_all(other))?;
         world.machine(server)?.shell()?.run(&format!("rm -rf {uploads}/*"))?;
         wait_for_problem(&laptop, &format!("{server} has lost many files of uploads"))?;
-        laptop.wait_for_status(HOLDER, other)?;
+        ensure!(laptop.status(HOLDER)? == "web1", "a held change has moved the site");
         has_all(other)?;
         laptop.enter("stead files reject uploads")?;
         has_all(server)?;
@@ -108,7 +108,7 @@ pub(super) fn recreate_sqlite(world: &mut World) -> anyhow::Result<()> {
     println!("the holder's file is deleted, and the application makes a new one");
     web1.run(&format!("rm /srv/notes/notes.db*; {NOTES}"))?;
     wait_for_problem(&laptop, "web1 has a database notes that is damaged, replaced or much smaller")?;
-    laptop.wait_for_status(HOLDER, "web2")?;
+    ensure!(laptop.status(HOLDER)? == "web1", "a held change has moved the site");
     has_all("web2")?;
     laptop.enter("stead files reject notes")?;
     has_all("web1")?;

@@ -8,6 +8,7 @@ mod hostile;
 mod jobs;
 mod mistakes;
 mod outages;
+mod planned_moves;
 mod protect;
 mod recovery;
 mod release;
@@ -274,6 +275,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "50 moves of a site with four SQLite databases lose no row",
         WITH_SHOP,
         sqlite::play,
+    ),
+    on_trixie(
+        "planned-moves",
+        "A move waits for a slow Redis, and is called off if changes do not arrive",
+        &[laptop::IMAGE, crate::sites::NOTES_WITH_REDIS.image, SERVER],
+        planned_moves::play,
     ),
     on_trixie(
         "sync",

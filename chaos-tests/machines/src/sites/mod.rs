@@ -114,6 +114,9 @@ pub(crate) const NOTES: Site = Site {
     ..SHOP
 };
 
+pub(crate) const NOTES_WITH_REDIS: Site =
+    Site { image: Image::with("notes-redis", "nginx gunicorn sqlite3 redis-server"), ..NOTES };
+
 pub(crate) const NOTES_WITH_CERTBOT: Site = Site {
     image: Image::with("notes", "nginx gunicorn sqlite3 certbot"),
     install: concat!(

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::features::files::brake::{Contents, FileIdentity};
+use stead_proto::features::files::brake::{Contents, FileIdentity, LastingRows};
 use stead_proto::features::files::sqlite::{Brake, Facts, Live, Origin, Silence, Step, Version};
 
 use super::{Defect, count, node};
@@ -255,8 +255,8 @@ impl Server {
             return false;
         }
         let [now, before] = [live, own]
-            .map(|rows| Contents { rows: [("t".into(), count(rows.len()))].into(), is_damaged: false });
-        let is_suspect = now.is_suspect(&before, self.file);
+            .map(|rows| Contents { rows: [("t".into(), count(rows.len()))].into(), ..Contents::default() });
+        let is_suspect = now.is_suspect(&before, self.file, &LastingRows::default());
         let is_kept = is_suspect || self.file == FileIdentity::Replaced || now.is_much_smaller(&before);
         if is_kept && defect != Some(Defect::NoHistory) {
             self.kept.extend(own);

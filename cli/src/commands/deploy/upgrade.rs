@@ -10,6 +10,7 @@ use super::upgrader::Vouching;
 use crate::agreement::{Agreement, Answers};
 use crate::ask::{MeshAccess, query_all};
 use crate::commands::shared::change::holds_nothing;
+use crate::commands::shared::moves::{DECIDED_WITHIN, Move, Outcome};
 use crate::exit::Failure;
 use crate::output::note;
 use crate::progress;
@@ -93,6 +94,9 @@ async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answ
         note(&format!(
             "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
         ));
+        for planned in Move::all_from(&agreement, node)? {
+            carry_out(access, &planned).await?;
+        }
         drain(access, node, true).await?;
         let given = until(access, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
         if !given {
@@ -148,10 +152,20 @@ fn restarts_in_place(agreement: &Agreement<'_>, node: NodeId) -> bool {
 }
 
 async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
-    order(access, Act::Drain { node, drained }).await
+    order(access, Act::Drain { node, drained }).await.map(drop)
 }
 
-async fn order(access: &MeshAccess, act: Act) -> Result<(), Failure> {
+async fn carry_out(access: &MeshAccess, planned: &Move) -> Result<(), Failure> {
+    let index = order(access, planned.act()).await?;
+    until(access, DECIDED_WITHIN, |agreement| planned.outcome(agreement, index).is_some()).await;
+    match planned.outcome(&Agreement::of(&query_all(access, ASK_WITHIN).await), index) {
+        Some(Outcome::CalledOff(why)) => Err(planned.called_off(&why)),
+        Some(Outcome::Moved) | None => Ok(()),
+    }
+}
+
+/// Returns its log index.
+async fn order(access: &MeshAccess, act: Act) -> Result<Option<u64>, Failure> {
     let MeshAccess::Network { context, operator } = access else {
         return Err(Failure::Usage("changes need an operator key".into()));
     };
@@ -159,7 +173,7 @@ async fn order(access: &MeshAccess, act: Act) -> Result<(), Failure> {
     let submitter = Submitter { access, cluster: context.cluster, operator, under_way: &under_way };
     let answers = query_all(access, ASK_WITHIN).await;
     let ordered = submitter.submit(act, &answers, now_unix_ms(), ORDER_WITHIN).await;
-    ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
+    ordered.map(|committed| committed.index).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 /// Waits until a server is healthy and agrees with the majority for [`HEALTHY_FOR`]. Gives up early on a crash

@@ -8,6 +8,7 @@ mod wipe;
 use super::role::{check_quorum_without, wait_until_not_voting};
 use super::shared::change::{confirm, finish, holds_nothing, order, until_within};
 use super::shared::lookup::no_such_node;
+use super::shared::moves::move_files_off;
 use super::shared::session::{Session, settled_state};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
@@ -97,6 +98,7 @@ pub(super) async fn remove_member(
 ) -> Result<Done, Failure> {
     let (node, id) = (&member.name, member.id);
     if member.standing == Standing::Active && member.role.serves() {
+        move_files_off(session, id).await?;
         order(session, Act::Drain { node: id, drained: true }, answers, String::new()).await?;
     }
     wait_until_drained(session, node, id).await?;

@@ -3,5 +3,6 @@
 pub(crate) mod change;
 pub(crate) mod inspections;
 pub(crate) mod lookup;
+pub(crate) mod moves;
 pub(super) mod servers;
 pub(crate) mod session;

@@ -32,7 +32,8 @@ Examples:
 pub(crate) enum FilesCommand {
     /// Undo a change that a server holds because it looks like a mistake
     #[command(after_long_help = "\
-The server gets the files or the database of the others again. A rejected database is kept beside it, as FILE.rejected.
+The server gets the files or the database of the others again. A rejected database is kept beside it, as FILE.rejected, with
+all that visitors have written there since the change.
 
 Examples:
   stead files reject uploads

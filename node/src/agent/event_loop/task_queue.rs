@@ -70,6 +70,7 @@ impl TaskQueue {
             | Task::Ban(_)
             | Task::Jobs(_)
             | Task::SendLastChanges(_)
+            | Task::Write(_)
             | Task::Notify(_)) => {
                 self.waiting.retain(|older| !replaces(&decisive, older));
                 self.waiting.push_back(decisive);

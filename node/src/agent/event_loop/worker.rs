@@ -86,6 +86,7 @@ impl Worker {
                 }
                 Task::Jobs(orders) => drop(self.links.jobs.send_replace(orders)),
                 Task::SendLastChanges(handovers) => drop(self.links.handovers.send_replace(handovers)),
+                Task::Write(endpoints) => drop(self.links.held.send_replace(endpoints)),
                 Task::Ban(bans) => drop(self.links.bans.send_replace(bans)),
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {

@@ -17,6 +17,7 @@ use super::error::Error;
 use super::program::Program;
 use super::unit;
 use crate::features::database::programs_of;
+use crate::features::files::FIRST_DAMAGE;
 
 /// `initdb` needs a user that has a name.
 const NOBODY: u32 = 65_534;
@@ -95,12 +96,12 @@ const CONTAINER_MARK: &str = "container";
 const UNPACK: &str =
     "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
 
-/// The same for the archive of a SQLite database.
+/// The same for the archive of a SQLite database. One that needs collations or functions of the application can only be opened.
 const UNPACK_SQLITE: &str = r#"
 tar --extract --to-stdout > database
 cat > /dev/null
-damage=$(sqlite3 database 'pragma integrity_check(1)')
-[ "$damage" = ok ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
+damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1) || case $damage in *'no such collation'* | *'unknown function'* | *'no such function'*) damage= ;; esac
+[ -z "$damage" ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
 answer=$(sqlite3 database "$QUERY")
 echo "$answer""#;
 
@@ -121,7 +122,12 @@ pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> 
     };
     let mut command = match site.databases.get(of).and_then(|spec| spec.installation.bridged()) {
         Some(bridged) => in_image_of(&bridged.container, directory, &script, &question(proof))?,
-        None => command(directory, &script, &needed, &question(proof))?,
+        None => command(
+            directory,
+            &script,
+            &needed,
+            &[&question(proof)[..], &[("FIRST_DAMAGE", FIRST_DAMAGE)]].concat(),
+        )?,
     };
     Program::start(&mut command)
 }

@@ -6,12 +6,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::features::files::handover::Obstacle;
 use stead_proto::features::files::{FilePath, FilesSeen};
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
 use super::follower::Follower;
+use super::handover;
 use super::job::{Job, PATIENCE, Remote, silence_text};
 use super::replica::{Braking, Replica, Scan};
 use super::tree::Unusable;
@@ -77,7 +79,20 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
     let (mut followers, mut run, mut since) = (BTreeMap::<NodeId, Follower>::new(), 0, Instant::now());
     let (mut stored, mut problem, mut totals) = (Stored::default(), None, Totals::default());
     let (mut scanner, mut next_glance) = (Scanner::new(home), Instant::now());
+    let mut handed_over = Vec::new();
     while job.is_wanted() {
+        for due in handover::due(job, &handed_over) {
+            scanner.scan(job, replica);
+            let is_read = scanner.last.as_ref().is_ok_and(|scan| scan.failure.is_none());
+            let result = if is_read {
+                handover::send(job, runtime, due, replica.end())
+            } else {
+                Err(Obstacle::CannotRead)
+            };
+            job.report_sent(due, result);
+            handed_over.retain(|earlier| handover::due(job, &[]).contains(earlier));
+            handed_over.push(due);
+        }
         let has_scanned = scanner.scan_if_due(job, replica);
         if std::mem::replace(&mut run, replica.run()) != run {
             (followers, since) = (BTreeMap::new(), Instant::now());
@@ -90,6 +105,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
             has_more |= follower.pull(replica, (node, &followers), &Remote { job, runtime, node }, end);
             followers.insert(node, follower);
         }
+        replica.set_progress(followers.values().map(Follower::progress).collect());
         if has_scanned || has_more {
             stored.update(replica);
         }
@@ -107,7 +123,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
                 job.hurry_peers();
                 return true;
             }
-            replica.take_hurry()
+            replica.take_hurry() || !handover::due(job, &handed_over).is_empty()
         };
         let rest = scanner.next.saturating_duration_since(Instant::now());
         job.pause(if has_more { Duration::ZERO } else { rest }, is_urgent);
@@ -127,7 +143,7 @@ impl Scanner {
     }
 
     fn scan_if_due(&mut self, job: &Job, replica: &Replica) -> bool {
-        let (begun, brake) = (Instant::now(), &mut self.brake);
+        let begun = Instant::now();
         if begun < self.next {
             return false;
         }
@@ -135,6 +151,12 @@ impl Scanner {
             self.next = self.long_pause.1.min(begun + job.half());
             return false;
         }
+        self.scan(job, replica);
+        true
+    }
+
+    fn scan(&mut self, job: &Job, replica: &Replica) {
+        let (begun, brake) = (Instant::now(), &mut self.brake);
         let request = brake.request(job);
         let braking = match (brake::is_on(job), brake.now.is_held) {
             (false, _) => Braking::Off,
@@ -154,7 +176,6 @@ impl Scanner {
         if replica.with_index(|index| index.sequence) != sequence {
             job.hurry_peers();
         }
-        true
     }
 
     fn problem(&self, job: &Job) -> Option<String> {

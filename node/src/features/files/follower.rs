@@ -13,7 +13,7 @@ use super::batch::{self, Batch};
 use super::job::PATIENCE;
 use super::messages::{Answer, Cursor, Question};
 use super::peer::{Peer, ReadAhead};
-use super::replica::Replica;
+use super::replica::{Progress, Replica};
 
 /// No more changes are read while so many wait.
 const WAITING_MAX: usize = 10_000;
@@ -26,6 +26,8 @@ pub(super) struct Follower {
     /// Since when each change waits for its author's own word.
     deferred: BTreeMap<FilePath, Instant>,
     cursor: Cursor,
+    /// All changes up to this sequence of the cursor's run are here.
+    taken_until: u64,
     waiting: VecDeque<Change>,
     /// Whether the last pull has taken anything.
     has_progress: bool,
@@ -62,6 +64,11 @@ impl Follower {
         self.waiting.len()
     }
 
+    pub(super) const fn progress(&self) -> Progress {
+        let taken = Cursor { run: self.cursor.run, sequence: self.taken_until };
+        Progress { taken, has_failed: self.failure.is_some() }
+    }
+
     /// Works until `end` at least, if there is work. Returns whether more could be done at once. A change that another peer has made
     /// is taken from that one if possible, so that an undo of this peer's changes leaves it alone.
     pub(super) fn pull(
@@ -90,6 +97,7 @@ impl Follower {
         // The failure of a sync shows when the index is stored.
         if self.waiting.is_empty() && replica.sync().is_ok() {
             (self.complete_at, self.failure) = (self.listed_at.or(self.complete_at), None);
+            self.taken_until = self.cursor.sequence;
             self.deferred.clear();
             if self.listed_at.is_some() {
                 replica.receiver.end_filling();
@@ -217,6 +225,9 @@ impl Follower {
             }));
             self.listed_at =
                 complete_ms_ago.and_then(|ms| asked.checked_sub(Duration::from_millis(ms.into())));
+            if next.run != self.cursor.run {
+                self.taken_until = 0;
+            }
             (self.cursor, self.heard_at) = (next, Some(asked));
             if complete_ms_ago.is_some() || Instant::now() >= end {
                 return true;

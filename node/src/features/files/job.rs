@@ -1,12 +1,12 @@
 //! What the thread of a directory or of a database needs: its settings, its peers and its reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use stead_proto::codec;
 use stead_proto::features::files::FilesSeen;
-use stead_proto::features::files::handover::Handover;
+use stead_proto::features::files::handover::{Handover, Obstacle};
 use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
@@ -25,8 +25,14 @@ use crate::transport::bulk::{Call, FRAME_BYTES_MAX, Window};
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_millis(100);
 
-/// The endpoints whose last changes this server should send.
-pub(crate) type Handovers = watch::Receiver<BTreeMap<Name, Handover>>;
+/// What the core says about the endpoints.
+#[derive(Clone)]
+pub(crate) struct Orders {
+    /// Those that this server holds.
+    pub(crate) held: watch::Receiver<BTreeSet<Name>>,
+    /// Those whose last changes it should send.
+    pub(crate) handovers: watch::Receiver<BTreeMap<Name, Handover>>,
+}
 
 /// Of each peer. All directories share them.
 pub(super) type Windows = Arc<Mutex<BTreeMap<NodeId, Arc<Window>>>>;
@@ -36,7 +42,7 @@ pub(super) struct Job {
     pub(super) name: Name,
     pub(super) spec: FilesSpec,
     pub(super) call: Call,
-    pub(super) handovers: Handovers,
+    pub(super) orders: Orders,
     pub(super) windows: Windows,
     /// The agent's runtime, which goes on while this thread waits for the disk.
     pub(super) background: Handle,
@@ -114,7 +120,18 @@ impl Job {
     }
 
     pub(super) fn handover(&self) -> Option<Handover> {
-        self.handovers.borrow().get(self.spec.writer()?).copied()
+        self.orders.handovers.borrow().get(self.spec.writer()?).copied()
+    }
+
+    /// Whether this server holds the endpoint that writes to the database.
+    pub(super) fn has_lease(&self) -> bool {
+        self.spec.writer().is_some_and(|endpoint| self.orders.held.borrow().contains(endpoint))
+    }
+
+    pub(super) fn report_sent(&self, handover: Handover, result: Result<(), Obstacle>) {
+        let sent = Observation::Sent { name: self.name.clone(), begun: handover.begun, result };
+        // An error means that the core has ended.
+        let _ = self.context.events.blocking_send(sent.into());
     }
 
     /// `is_urgent` is asked after each tick.

@@ -41,6 +41,16 @@ pub(super) enum Question {
         since: [u8; 32],
         first: u32,
     },
+    /// Whether the peer has the asker's changes of a directory up to there. From mesh version 17 on.
+    HasTaken(Cursor),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Taken {
+    All,
+    NotYet,
+    /// It cannot store one of the files.
+    Fails,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,6 +85,7 @@ pub(super) enum Answer {
         pages: Vec<(u32, serde_bytes::ByteBuf)>,
         has_more: bool,
     },
+    Taken(Taken),
 }
 
 #[cfg(test)]
@@ -125,5 +136,7 @@ mod tests {
         );
         let question = Question::Pages { since: [9; 32], first: 4 };
         assert_eq!(encode(&question, 99).unwrap(), [&[1, 7][..], &[9; 32], &[4]].concat());
+        assert_eq!(encode(&Question::HasTaken(next), 99).unwrap(), [1, 8, 7, 8]);
+        assert_eq!(encode(&Answer::Taken(Taken::Fails), 99).unwrap(), [1, 7, 2]);
     }
 }

@@ -10,6 +10,7 @@ mod brake;
 mod databases;
 mod directory;
 mod follower;
+mod handover;
 mod index;
 mod intake;
 mod job;
@@ -17,6 +18,7 @@ mod journal;
 mod messages;
 mod peer;
 mod replica;
+mod sandbox;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -40,6 +42,8 @@ use tokio::sync::mpsc;
 use super::Context;
 use crate::base::sys;
 use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
+pub(crate) use databases::FIRST_DAMAGE;
+pub(crate) use job::Orders;
 use messages::{Answer, Question};
 use replica::Replica;
 
@@ -50,7 +54,7 @@ const ANSWERS_MAX: usize = 8 * FILES_SERVERS_MAX;
 /// The first bytes of a SQLite database.
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 /// A file that changes while it is read makes `tar` exit with 1.
-const ARCHIVE: &str = r#"tar --create --sort=name --exclude='.stead-*' --directory "$0" . || [ $? = 1 ]"#;
+const ARCHIVE: &str = r#"tar --create --sort=name --exclude='.stead-*' . || [ $? = 1 ]"#;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{} {source}", path.display())]
@@ -68,12 +72,7 @@ enum Shared {
 
 type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
 
-pub(crate) async fn run(
-    mut context: Context,
-    call: Call,
-    mut asked: mpsc::Receiver<Asked>,
-    handovers: job::Handovers,
-) {
+pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Receiver<Asked>, orders: Orders) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
     let windows = job::Windows::default();
     loop {
@@ -85,8 +84,7 @@ pub(crate) async fn run(
             .retain(|node, _| state.members.contains_key(node));
         for (name, spec) in &state.site.files {
             if !running.contains_key(name) && state.files_servers(name).contains(&context.me) {
-                match tokio::task::block_in_place(|| start(&context, &call, &handovers, &windows, name, spec))
-                {
+                match tokio::task::block_in_place(|| start(&context, &call, &orders, &windows, name, spec)) {
                     Ok(started) => drop(running.insert(name.clone(), started)),
                     Err(error) => tracing::warn!(files = %name, %error, "cannot start a thread"),
                 }
@@ -117,10 +115,11 @@ pub(crate) async fn run(
 pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
     let path = Path::new(spec.directory());
     let script = if spec.writer().is_some() { databases::archive_script(spec) } else { ARCHIVE.into() };
-    let tree =
-        tree::Tree::open(path, spec.intake).map_err(|source| DumpError { path: path.into(), source })?;
-    let mut command = tree.command(path, "/bin/sh");
-    command.args(["-c", &script, &spec.path]);
+    let unusable = |source| DumpError { path: path.into(), source };
+    let tree = tree::Tree::open(path, spec.intake).map_err(unusable)?;
+    let command = tree.command("/bin/sh", sandbox::Purpose::Archive);
+    let mut command = command.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
+    command.args(["-c", &script, spec.path.rsplit('/').next().unwrap_or_default()]);
     Ok(command)
 }
 
@@ -148,7 +147,7 @@ fn home(data_dir: &Path, name: &Name) -> PathBuf {
 fn start(
     context: &Context,
     call: &Call,
-    handovers: &job::Handovers,
+    orders: &Orders,
     windows: &job::Windows,
     name: &Name,
     spec: &FilesSpec,
@@ -165,7 +164,7 @@ fn start(
         name: name.clone(),
         spec: spec.clone(),
         call: call.clone(),
-        handovers: handovers.clone(),
+        orders: orders.clone(),
         windows: windows.clone(),
         background: tokio::runtime::Handle::current(),
     };

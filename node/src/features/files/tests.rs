@@ -432,6 +432,24 @@ fn an_accepted_deletion_is_passed_on_and_can_be_restored() {
 }
 
 #[test]
+fn a_directory_of_tasks_that_runs_empty_is_no_mistake() {
+    let mut all = with_photos();
+    let photos = all[0].files();
+    // The kernel's times are coarse, and these files must be younger than the directory's mark.
+    std::thread::sleep(crate::base::disk::Stamp::SETTLES_AFTER);
+    (0..200).for_each(|number| all[0].write(&format!("spool/{number}"), &format!("mail {number}")));
+    settle(&mut all);
+    for number in 0..200 {
+        fs::remove_file(all[0].path(&format!("spool/{number}"))).unwrap();
+        if number % 60 == 59 {
+            assert!(!all[0].replica.scan(Braking::On).unwrap().is_held);
+        }
+    }
+    settle(&mut all);
+    assert_eq!(all[1].files(), photos);
+}
+
+#[test]
 fn moving_many_files_is_no_mistake() {
     let mut all = with_photos();
     fs::rename(all[1].path("2027"), all[1].path("archive")).unwrap();

@@ -1,7 +1,7 @@
 //! A directory of the application.
 //!
 //! **Invariant.** Everything in it is done with the rights of its owner, who is root only if the site allows that, and no link is followed.
-//! So neither that user nor a hostile peer gets at a file outside it.
+//! Only a database may be opened as another user who can write there. So neither that user nor a hostile peer gets at a file outside it.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
-    Advice, AtFlags, Mode, OFlags, RenameFlags, fadvise, linkat, mkdirat, openat, renameat, renameat_with,
-    unlinkat,
+    Advice, AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fadvise, fgetxattr, fsetxattr, linkat, mkdirat,
+    openat, renameat, renameat_with, unlinkat,
 };
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
@@ -24,6 +24,7 @@ use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 use tokio::process::Command;
 
+use super::sandbox::{self, Purpose, User};
 use super::watcher::{Paths, Watcher, is_below};
 use crate::base::disk::{Stamp, ensure_room};
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
@@ -34,6 +35,9 @@ const MARKER: &str = ".stead-files";
 /// A file that is being fetched. Those of a batch have a number after this.
 const PARTIAL: &str = ".stead-partial";
 const WRITE_BACK_BYTES: u64 = 2 << 20;
+/// The attribute with a file's ACL (acl(5)), and room for 127 entries.
+const ACCESS_LIST: &str = "system.posix_acl_access";
+const ACCESS_LIST_BYTES_MAX: usize = 1_024;
 
 /// Why a directory cannot be shared. Each text completes a sentence that begins with its path.
 #[derive(Debug, thiserror::Error)]
@@ -120,34 +124,62 @@ impl Tree {
         Ok(Self { path, root: root.into(), owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
     }
 
-    /// A program of the owner, which starts in this directory. `path` is the one with which that was opened.
-    ///
-    /// SQLite looks at each directory above a database. Where the owner may not, as above Docker's volumes, the program may read everything.
-    pub(super) fn command(&self, path: &Path, program: &str) -> Command {
-        let (user, group) = self.owner;
-        let is_hidden = self
-            .as_owner(|| fs::metadata(path))
-            .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-        let mut command = Command::new(if is_hidden { "setpriv" } else { program });
-        if is_hidden {
-            command.args([format!("--reuid={user}"), format!("--regid={group}")]);
-            command.args([
-                "--clear-groups",
-                "--inh-caps=+dac_read_search",
-                "--ambient-caps=+dac_read_search",
-                program,
-            ]);
-        } else {
-            command.uid(user).gid(group);
+    /// A program of the owner, which starts in this directory.
+    pub(super) fn command(&self, program: &str, purpose: Purpose) -> io::Result<Command> {
+        let user = User { id: self.owner.0, group: self.owner.1, other_groups: Vec::new() };
+        self.command_of(&user, program, purpose)
+    }
+
+    pub(super) fn command_of(&self, user: &User, program: &str, purpose: Purpose) -> io::Result<Command> {
+        sandbox::command(program, &self.root, user, purpose)
+    }
+
+    /// The application's user, as far as one of its files tells. If others may write to the directory, it need not be the owner.
+    pub(super) fn user_of(&self, file: &Metadata) -> u32 {
+        let is_shared = self.mode & 0o022 != 0;
+        if is_shared && file.uid() != 0 && file.nlink() == 1 { file.uid() } else { self.owner.0 }
+    }
+
+    /// The mode for a database that the application must be able to change. Those who may write to the directory could replace
+    /// the file anyhow.
+    pub(super) const fn mode_for_writers(&self) -> u32 {
+        let writers = self.mode & 0o022;
+        0o600 | writers | writers << 1
+    }
+
+    /// Makes an empty database for all who may write to the directory, unless something has that name.
+    pub(super) fn create_for_writers(&self, name: &str) -> io::Result<()> {
+        let file = match self.create_new(name) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+            file => file?,
+        };
+        let mut list = [0; ACCESS_LIST_BYTES_MAX];
+        if let Ok(bytes) = fgetxattr(&self.root, ACCESS_LIST, &mut list) {
+            fsetxattr(&file, ACCESS_LIST, list.get(..bytes).unwrap_or_default(), XattrFlags::empty())?;
         }
-        command.current_dir(path).env_clear().env("PATH", "/usr/bin:/bin");
-        command
+        file.set_permissions(Permissions::from_mode(self.mode_for_writers()))
+    }
+
+    /// Opens a file that the application has made in the top directory, with the rights of [that user](Self::user_of).
+    pub(super) fn open_as_application(&self, name: &str, access: OFlags) -> io::Result<Option<File>> {
+        let open = || no_follow::open_file_for(access, &self.root, name.as_bytes());
+        match (self.as_owner(open), self.about_own(name)) {
+            (Err(error), Some(file)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                sys::with_file_rights_of((self.user_of(&file), self.owner.1), open)?
+            }
+            (opened, _) => opened,
+        }
     }
 
     pub(super) fn marker(&self) -> Option<u64> {
         let mut text = String::new();
         self.read_own(MARKER)?.take(32).read_to_string(&mut text).ok()?;
         text.trim().parse().ok()
+    }
+
+    /// When this server began to share the directory, in Unix milliseconds.
+    pub(super) fn marked_unix_ms(&self) -> u64 {
+        self.about_own(MARKER).map_or(u64::MAX, |marker| modified_unix_ms(&marker))
     }
 
     pub(super) fn mark(&self, id: u64) -> io::Result<()> {
@@ -251,12 +283,9 @@ impl Tree {
 
     /// An empty file, in place of any other.
     pub(super) fn create(&self, name: &str) -> io::Result<File> {
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let create =
-            || self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::RUSR | Mode::WUSR)?.into()));
-        create().or_else(|_| {
+        self.create_new(name).or_else(|_| {
             let _ = self.unlink(name);
-            create()
+            self.create_new(name)
         })
     }
 
@@ -291,6 +320,11 @@ impl Tree {
             .filter_map(|name| name.into_string().ok())
             .filter(|name| name.starts_with(start))
             .min()
+    }
+
+    fn create_new(&self, name: &str) -> io::Result<File> {
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::RUSR | Mode::WUSR)?.into()))
     }
 
     fn begin_as(&self, name: String) -> io::Result<Partial> {

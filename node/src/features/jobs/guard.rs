@@ -1,4 +1,5 @@
-//! The guard: a transient unit that keeps the jobs of one endpoint running while the permit is valid.
+//! The guard: a transient unit that keeps the jobs of one endpoint running while the permit is valid. In a planned move,
+//! it then waits for them to end.
 //!
 //! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that is frozen.
 
@@ -48,8 +49,21 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     };
     tokio::select! {
         biased;
+        () = watch => {}
+        () = keep_running => {}
+    }
+    remove(&place.marker())?;
+    let watch = async {
+        while place.may_finish() {
+            systemd.turned(clock::now());
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    let programs = place.programs();
+    tokio::select! {
+        biased;
         () = watch => Ok(()),
-        () = keep_running => Ok(()),
+        () = programs.finish() => Ok(()),
     }
 }
 

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use stead_proto::features::jobs::JobsSeen;
 use stead_proto::features::jobs::permits::{Order, Permit};
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::mesh::Observation;
 use stead_proto::roster::bounded_text;
@@ -28,7 +27,7 @@ use tokio::sync::watch;
 
 use super::Context;
 use place::Place;
-use programs::Programs;
+use programs::{FINISH_WITHIN, Programs};
 
 /// How often jobs are looked at, and how often while they stop.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -67,8 +66,11 @@ async fn place_permits(
             let place = Place::new(&root, name.as_str());
             let inherited = before.get(&name).map_or_else(|| place.permit(), |before| before.inherited);
             let failure = place.set_permit(order.permit).err().map(|error| error.to_string());
-            let permit =
-                if let Permit::Run(_) = order.permit { Permit::Run(Instant::ZERO) } else { order.permit };
+            let permit = match order.permit {
+                Permit::Run(_) => Permit::Run(Instant::ZERO),
+                Permit::Finish(_) => Permit::Finish(Instant::ZERO),
+                Permit::Wait | Permit::Stop => order.permit,
+            };
             (name, Placed { serial: order.serial, permit, inherited, failure })
         };
         let Ok(all) =
@@ -86,7 +88,7 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
         let (state, all) = (context.states.borrow_and_update().clone(), placed.borrow_and_update().clone());
         let mut pause = Duration::MAX;
         if let Some(all) = all {
-            let found = keep_all(root, &state.site, &all).await;
+            let found = keep_all(root, &state.site, &all, ordered_at.elapsed()).await;
             for ((endpoint, seen), order) in found.iter().zip(all.values()) {
                 if !seen.is_idle && !matches!(order.permit, Permit::Run(_)) {
                     pause = pause.min((ordered_at.elapsed() / LOOKS_PER_WAIT).clamp(LOOK_SOON, LOOK_EVERY));
@@ -116,11 +118,15 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
     }
 }
 
-async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced) -> BTreeMap<Name, JobsSeen> {
+/// The orders have not changed for `age`.
+async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced, age: Duration) -> BTreeMap<Name, JobsSeen> {
     let (mut found, mut markers) = (BTreeMap::new(), BTreeMap::new());
     for (endpoint, order) in orders {
         let place = Place::new(root, endpoint.as_str());
-        let (seen, programs) = keep(&place, order, &Vec::from_iter(site.jobs_of(endpoint))).await;
+        let (seen, programs) = keep(&place, order, site, endpoint).await;
+        if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {
+            programs.kill().await;
+        }
         markers.extend(programs.all_units().map(|unit| (unit.clone(), place.marker())));
         found.insert(endpoint.clone(), seen);
     }
@@ -134,12 +140,16 @@ async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced) -> BTreeMap<Name
 }
 
 /// Makes the jobs of one endpoint follow the order.
-async fn keep(place: &Place, order: &Placed, jobs: &[(&Name, &JobTarget)]) -> (JobsSeen, Programs) {
+async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (JobsSeen, Programs) {
+    let jobs = Vec::from_iter(site.jobs_of(endpoint));
     // A permit that expires during the look could still have started a job.
     let had_permit = place.has_valid_permit();
     let (mut programs, mut problems, mut is_running) = (Programs::default(), BTreeMap::new(), false);
-    for (name, target) in jobs {
+    for (name, target) in &jobs {
         let found = programs.add(target).await;
+        if site.files.values().any(|spec| site.redis_of(spec) == Some(*target)) {
+            programs.set_store(target);
+        }
         is_running |= found.is_running;
         problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
     }
@@ -166,8 +176,8 @@ async fn steer(place: &Place, permit: Permit, programs: &Programs, is_running: b
     let is_guarded = guard::is_running(place).await?;
     match permit {
         Permit::Run(_) if !is_guarded => guard::start(place).await?,
-        Permit::Stop if !is_guarded && is_running => programs.stop().await,
-        Permit::Run(_) | Permit::Wait | Permit::Stop => {}
+        Permit::Finish(_) | Permit::Stop if !is_guarded && is_running => programs.stop().await,
+        Permit::Run(_) | Permit::Finish(_) | Permit::Wait | Permit::Stop => {}
     }
     Ok(is_guarded)
 }

@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `permit` | a link whose target is the permit's instant on `CLOCK_BOOTTIME`, in nanoseconds |
+//! | `finish` | the same in its place, while the jobs may end in their own time |
 //! | `programs.json` | what the guard starts and stops |
 //! | `guarded` | exists while the guard runs. No unit of a job starts without it |
 //!
@@ -20,6 +21,7 @@ use super::programs::Programs;
 use crate::base::{clock, replace};
 
 const PERMIT: &str = "permit";
+const FINISH: &str = "finish";
 const PROGRAMS: &str = "programs.json";
 
 #[derive(Debug)]
@@ -52,7 +54,11 @@ impl Place {
     }
 
     pub(super) fn permit(&self) -> Option<Instant> {
-        Some(Instant::from_ns(fs::read_link(self.0.join(PERMIT)).ok()?.to_str()?.parse().ok()?))
+        self.instant(PERMIT)
+    }
+
+    pub(super) fn may_finish(&self) -> bool {
+        self.instant(FINISH).is_some_and(|permit| is_valid(permit, clock::now()))
     }
 
     pub(super) fn has_valid_permit(&self) -> bool {
@@ -67,12 +73,15 @@ impl Place {
                 .take(2)
                 .try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o755)))?;
         }
+        let set = |name, at: Instant| {
+            replace::volatile_link(&self.0.join(name), Path::new(&at.as_ns().to_string()))
+        };
+        let unset = |name| remove(&self.0.join(name));
         match permit {
-            Permit::Run(at) => {
-                replace::volatile_link(&self.0.join(PERMIT), Path::new(&at.as_ns().to_string()))
-            }
+            Permit::Run(at) => set(PERMIT, at).and(unset(FINISH)),
+            Permit::Finish(at) => set(FINISH, at).and(unset(PERMIT)),
             Permit::Wait => Ok(()),
-            Permit::Stop => remove(&self.0.join(PERMIT)),
+            Permit::Stop => unset(PERMIT).and(unset(FINISH)),
         }
     }
 
@@ -102,6 +111,10 @@ impl Place {
 
     pub(super) fn is_in_use(&self) -> bool {
         File::open(&self.0).is_ok_and(|directory| directory.try_lock().is_err())
+    }
+
+    fn instant(&self, name: &str) -> Option<Instant> {
+        Some(Instant::from_ns(fs::read_link(self.0.join(name)).ok()?.to_str()?.parse().ok()?))
     }
 }
 

@@ -3,8 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use stead_proto::features::jobs::permits::KILL_AFTER;
+use stead_proto::features::jobs::permits::{FINISH_MAX, KILL_AFTER};
 use stead_proto::features::jobs::spec::JobTarget;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -12,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +22,9 @@ pub(super) struct Programs {
     /// The units that timers start. They are stopped, and never started.
     triggered: Vec<String>,
     containers: Vec<String>,
+    /// The units and containers among these that save their data when they stop.
+    #[serde(default)]
+    stores: Vec<String>,
 }
 
 pub(super) struct Found {
@@ -35,6 +40,12 @@ impl Programs {
 
     pub(super) fn all_units(&self) -> impl Iterator<Item = &String> {
         self.units.iter().chain(&self.triggered)
+    }
+
+    /// A job that was added is then left to save, instead of being killed.
+    pub(super) fn set_store(&mut self, target: &JobTarget) {
+        let (JobTarget::Unit(name) | JobTarget::Container(name)) = target;
+        self.stores.push(name.clone());
     }
 
     /// Adds a job, and looks at it.
@@ -72,39 +83,102 @@ impl Programs {
     pub(super) async fn start(&self) {
         let units = self.units.iter().map(|unit| run("systemctl", ["start", "--no-block", "--", unit]));
         let containers = self.containers.iter().map(|name| run("docker", ["start", name]));
-        tokio::join!(futures_util::future::join_all(units), futures_util::future::join_all(containers));
+        tokio::join!(join_all(units), join_all(containers));
     }
 
-    /// Sends SIGKILL after [`KILL_AFTER`], whatever time a unit or a container allows itself.
+    /// Kills what has not ended after [`KILL_AFTER`], whatever time a unit or a container allows itself. Stores are only asked to stop.
     pub(super) async fn stop(&self) {
-        let (units, seconds) =
-            (Vec::from_iter(self.all_units().cloned()), (KILL_AFTER.as_ms() / 1_000).to_string());
-        let with_units =
-            |words: &'static [&str]| words.iter().copied().chain(units.iter().map(String::as_str));
-        let stop_units = async {
-            let stopped = async {
-                // A web server that requires a job must go on.
-                let words = &["stop", "--no-block", "--job-mode=ignore-dependencies", "--"];
-                let _ = run("systemctl", with_units(words)).await;
-                while are_running(&units).await.unwrap_or(true) {
-                    sleep(LOOK_EVERY).await;
-                }
+        let (stores, others) = self.split();
+        tokio::join!(stores.ask_to_stop(), others.stop_within(Duration::from_millis(KILL_AFTER.as_ms())));
+    }
+
+    /// Gives each job the time that it allows itself. Stores come last, because the others may still write to them.
+    pub(super) async fn finish(&self) {
+        let (stores, others) = self.split();
+        let stop_container = async |name| {
+            let _ = program::output_of(Command::new("docker").arg("stop").arg(name), FINISH_WITHIN).await;
+        };
+        tokio::join!(others.ask_units_to_stop(), join_all(others.containers.iter().map(stop_container)));
+        others.ended().await;
+        stores.ask_to_stop().await;
+        stores.ended().await;
+    }
+
+    /// For a store that has had its time.
+    pub(super) async fn kill(&self) {
+        self.stop_within(Duration::ZERO).await;
+    }
+
+    /// The stores, and all others.
+    fn split(&self) -> (Self, Self) {
+        let part = |is_store| {
+            let of = |all: &[String]| {
+                all.iter().filter(|name| self.stores.contains(name) == is_store).cloned().collect()
             };
-            if !units.is_empty() && timeout(Duration::from_millis(KILL_AFTER.as_ms()), stopped).await.is_err()
-            {
-                let _ = run("systemctl", with_units(&["kill", "--signal=SIGKILL", "--"])).await;
+            let (units, triggered, containers) = (of(&self.units), of(&self.triggered), of(&self.containers));
+            Self { units, triggered, containers, stores: Vec::new() }
+        };
+        (part(true), part(false))
+    }
+
+    async fn ask_to_stop(&self) {
+        // `docker stop` would kill it after ten seconds.
+        let containers = self.containers.iter().map(|name| run("docker", ["kill", "--signal=TERM", name]));
+        tokio::join!(self.ask_units_to_stop(), join_all(containers));
+    }
+
+    async fn ask_units_to_stop(&self) {
+        // A web server that requires a job must go on.
+        self.tell_units(&["stop", "--no-block", "--job-mode=ignore-dependencies", "--"]).await;
+    }
+
+    async fn stop_within(&self, grace: Duration) {
+        let stop_units = async {
+            self.ask_units_to_stop().await;
+            self.units_ended().await;
+        };
+        let stop_or_kill_units = async {
+            if timeout(grace, stop_units).await.is_err() {
+                self.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
             }
         };
+        let seconds = grace.as_secs().to_string();
         let containers = self.containers.iter().map(|name| run("docker", ["stop", "-t", &seconds, name]));
-        tokio::join!(stop_units, futures_util::future::join_all(containers));
+        tokio::join!(stop_or_kill_units, join_all(containers));
+    }
+
+    async fn tell_units(&self, words: &[&str]) {
+        if self.all_units().next().is_some() {
+            let units = self.all_units().map(String::as_str);
+            let _ = run("systemctl", Vec::from_iter(words.iter().copied().chain(units))).await;
+        }
+    }
+
+    /// The caller sets the deadline of this and the next.
+    async fn ended(&self) {
+        self.units_ended().await;
+        for name in &self.containers {
+            // It fails at once if there is no such container.
+            let _ = program::output_of(Command::new("docker").arg("wait").arg(name), FINISH_WITHIN).await;
+        }
+    }
+
+    async fn units_ended(&self) {
+        let units = Vec::from_iter(self.all_units().cloned());
+        while !units.is_empty() && are_running(&units).await.unwrap_or(true) {
+            sleep(LOOK_EVERY).await;
+        }
     }
 }
 
-/// The holder starts it again, like any job that has stopped.
+/// Stops a store. The holder starts it again, like any job that has stopped.
 pub(crate) async fn stop_for_now(target: &JobTarget) {
     let mut programs = Programs::default();
     programs.add(target).await;
-    programs.stop().await;
+    programs.ask_to_stop().await;
+    if timeout(FINISH_WITHIN, programs.ended()).await.is_err() {
+        programs.kill().await;
+    }
 }
 
 pub(super) async fn are_running(units: &[String]) -> io::Result<bool> {

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 16;
+const NEWEST: u8 = 17;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -316,6 +316,11 @@ pub const ADDED: &[Added] = &[
     Added { version: 15, to: "Message::Answer", name: "length" },
     Added { version: 15, to: "EndpointStatus", name: "lease_ms" },
     Added { version: 15, to: "Status", name: "votes_in_ms" },
+    Added { version: 17, to: "Act", name: "ForceMove" },
+    Added { version: 17, to: "State", name: "forced_moves" },
+    Added { version: 17, to: "UpkeepSeen", name: "called_off" },
+    Added { version: 17, to: "Cause", name: "CalledOff" },
+    Added { version: 17, to: "IncidentText", name: "MoveCalledOff" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

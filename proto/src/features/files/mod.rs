@@ -49,6 +49,12 @@ pub struct FilesSeen {
 }
 
 impl FilesSeen {
+    /// Whether a database is not copied at all, so that its data may be of any age.
+    #[must_use]
+    pub const fn has_no_copy(&self) -> bool {
+        self.files == 0 && self.problem.is_some()
+    }
+
     /// Whether it has caught up with each of its peers, of so many servers in all.
     #[must_use]
     pub fn has_all(&self, servers: usize) -> bool {

@@ -50,5 +50,5 @@ impl OwnFiles {
 /// Whether the SQLite or Redis data of a server is not copied at all, so that its data may be of any age.
 fn lacks_database(site: &Site, files: &BTreeMap<Name, FilesSeen>) -> bool {
     let is_database = |name| site.files.get(name).is_some_and(|spec| spec.writer().is_some());
-    files.iter().any(|(name, seen)| seen.files == 0 && seen.problem.is_some() && is_database(name))
+    files.iter().any(|(name, seen)| seen.has_no_copy() && is_database(name))
 }

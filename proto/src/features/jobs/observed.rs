@@ -26,6 +26,8 @@ pub(crate) struct Tenure {
     pub(crate) since: Instant,
     /// Whether it is handing the endpoint over.
     pub(crate) is_leaving: bool,
+    /// Whether its jobs may then take their time to stop.
+    pub(crate) may_finish: bool,
     pub(crate) is_data_writable: bool,
 }
 
@@ -70,11 +72,12 @@ impl OwnJobs {
             let jobs = self.endpoints.entry(name.clone()).or_insert_with(EndpointJobs::new);
             jobs.follow(tenures.get(name).copied(), next);
             let role = match jobs.tenure {
-                Some((Tenure { since, is_leaving: false, is_data_writable }, first)) => {
+                Some((Tenure { since, is_leaving: false, is_data_writable, .. }, first)) => {
                     let are_others_idle =
                         self.servers.keys().all(|node| is_idle_since(context, *node, name, first));
                     Role::Holder { since, are_others_idle, is_data_writable }
                 }
+                Some((Tenure { may_finish: true, .. }, _)) => Role::Finishing,
                 None if is_expected(context, now, name) => Role::Expected,
                 Some(_) | None => Role::Standby,
             };

@@ -6,6 +6,8 @@
 //! 1. it has held the lease for that long without a break; or
 //! 2. every other server has reported, during this lease, that it is idle; or
 //! 3. its own last permit is still valid. Since then it has not reported that it is idle, and no other server can have waited long enough.
+//!
+//! A Redis whose files are copied is the exception: it is asked to stop, and left to save. It accepts no command meanwhile.
 
 use super::JobsSeen;
 use crate::rules::{Rule, Rules};
@@ -19,11 +21,15 @@ pub const WATCHDOG: Span = Span::from_ms(3_000);
 pub const KILL_AFTER: Span = Span::from_ms(5_000);
 /// The sum of these three, and two seconds for a slow server.
 pub const SUCCESSOR_WAITS: Span = Span::from_ms(15_000);
+/// How long jobs may take to stop in a planned move, and Redis at any time.
+pub const FINISH_MAX: Span = Span::from_ms(300_000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     /// This server held the lease at that instant.
     Run(Instant),
+    /// The same, but start nothing, and let what runs end in its own time.
+    Finish(Instant),
     /// Start nothing, and let the last permit expire.
     Wait,
     /// Revoke the permit, and stop whatever runs.
@@ -47,6 +53,8 @@ pub enum Role {
         are_others_idle: bool,
         is_data_writable: bool,
     },
+    /// It holds the lease until its jobs have ended.
+    Finishing,
     /// Nobody else is known to hold it, and the plan names this server.
     Expected,
     Standby,
@@ -82,11 +90,14 @@ impl Permits {
                     Permit::Wait
                 }
             }
+            Role::Finishing if self.has_valid_permit(now) && self.idle_after != Some(self.order.serial) => {
+                Permit::Finish(now)
+            }
             Role::Expected => Permit::Wait,
-            Role::Standby => Permit::Stop,
+            Role::Finishing | Role::Standby => Permit::Stop,
         };
         match permit {
-            Permit::Run(at) => (self.last, self.may_inherit) = (Some(at), false),
+            Permit::Run(at) | Permit::Finish(at) => (self.last, self.may_inherit) = (Some(at), false),
             Permit::Stop => (self.last, self.may_inherit) = (None, false),
             Permit::Wait => {}
         }

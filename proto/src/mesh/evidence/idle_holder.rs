@@ -17,14 +17,17 @@
 //! **Invariant.** Detection needs this node's own promise, and every report from the holder during that time.
 //! Neither a short pause in its reports nor a switch to the next epoch resets the timer.
 
-use crate::features::files::handover::HANDOVER_MAX;
+use crate::features::files::handover::{CALL_OFF_SINCE, ORDERED_SEND_MAX, SEND_MAX, STORE_SAVES_WITHIN};
+use crate::features::files::spec::FilesKind;
 use crate::features::jobs::observed::START_WITHIN;
+use crate::features::jobs::permits::FINISH_MAX;
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
 use crate::isolation::DEMOTED;
 use crate::lease::Promise;
 use crate::limits::PATIENCE;
 use crate::mesh::Mesh;
+use crate::roster::Standing;
 use crate::service::Service;
 use crate::site::EndpointSpec;
 use crate::time::{Instant, Span};
@@ -46,7 +49,8 @@ pub(crate) struct IdleHolders {
 #[derive(Clone, Copy, Debug)]
 struct Kept {
     by: NodeId,
-    /// When the grace period ends.
+    since: Instant,
+    /// When the grace period ends. It grows if this node hears late of a planned move.
     counts_from: Instant,
     seen: Instant,
 }
@@ -64,8 +68,9 @@ impl IdleHolders {
         match kept {
             Some(may) => {
                 let goes_on = before.filter(|before| now.since(before.seen) < PAUSE_MAX);
-                let counts_from = goes_on.map_or(now.after(may), |before| before.counts_from);
-                self.kept.insert(endpoint.clone(), Kept { by, counts_from, seen: now });
+                let (since, end) = goes_on.map_or((now, now), |before| (before.since, before.counts_from));
+                let counts_from = end.max(since.after(may));
+                self.kept.insert(endpoint.clone(), Kept { by, since, counts_from, seen: now });
             }
             None if before.is_some() => drop(self.kept.remove(endpoint)),
             None => {}
@@ -99,7 +104,7 @@ impl Mesh {
             let promise = self.leases.all().get(name).and_then(|lease| lease.promise());
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
             let keeps = || !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
-            let kept = promise.filter(|_| keeps()).map(|_| self.grace_period(name, spec));
+            let kept = promise.filter(|_| keeps()).map(|promise| self.grace_period(name, spec, promise));
             self.findings.idle_holders.note(now, name, by, kept);
         }
     }
@@ -119,7 +124,7 @@ impl Mesh {
     }
 
     /// The grace period: the longest that health checks, starts and the sending of data can take, plus [`IDLE_MAX`].
-    fn grace_period(&self, endpoint: &Name, spec: &EndpointSpec) -> Span {
+    fn grace_period(&self, endpoint: &Name, spec: &EndpointSpec, promise: &Promise) -> Span {
         let undecided = |service: &Service| {
             let probes = u64::from(service.rise) + u64::from(service.fall);
             let probing = probes * (u64::from(service.every_ms) + u64::from(service.timeout_ms));
@@ -128,7 +133,21 @@ impl Mesh {
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));
         let longest = services.map(undecided).max().unwrap_or_default();
-        let sending = self.state.site.files_written_by(endpoint).next().map_or(0, |_| HANDOVER_MAX.as_ms());
-        Span::from_ms(longest.saturating_add(sending + IDLE_MAX.as_ms()))
+        Span::from_ms(longest.saturating_add(self.handover_ms(endpoint, promise) + IDLE_MAX.as_ms()))
+    }
+
+    /// Only an operator's order lets a holder take minutes.
+    fn handover_ms(&self, endpoint: &Name, promise: &Promise) -> u64 {
+        let (state, files) = (&self.state, &self.state.site.files);
+        let is_ordered = state.plans.get(endpoint).is_some_and(|plan| promise.epoch.plan < plan.origin());
+        let is_drained =
+            state.members.get(&promise.to).is_some_and(|node| node.standing == Standing::Drained);
+        if (is_ordered || is_drained) && !files.is_empty() && state.version >= CALL_OFF_SINCE {
+            FINISH_MAX.as_ms() + ORDERED_SEND_MAX.as_ms()
+        } else if files.values().any(|spec| matches!(spec.kind, FilesKind::Redis { .. })) {
+            STORE_SAVES_WITHIN.as_ms() + SEND_MAX.as_ms()
+        } else {
+            state.site.files_written_by(endpoint).next().map_or(0, |_| SEND_MAX.as_ms())
+        }
     }
 }

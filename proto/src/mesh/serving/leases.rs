@@ -337,7 +337,7 @@ impl Mesh {
         } else if self.is_ready(spec)
             && !self.is_unable_to_route(name)
             && !self.has_bad_data()
-            && !self.lacks_data()
+            && !self.has_doubtful_data()
             && (self.leases.serving.contains_key(name) || !pages::observed::goes_last(self.context(), name))
         {
             Readiness::Ready

@@ -8,23 +8,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::files::brake::{self, Contents, FileIdentity, FilesAnswer};
+use stead_proto::features::files::brake::{self, Contents, FileIdentity, FilesAnswer, LastingRows};
 use stead_proto::features::files::sqlite::{Live, Origin, Version};
 use tokio::runtime::Runtime;
 
+use super::contents::{Depth, examine};
 use super::database::{Beside, Database, Engine};
 use super::history::{History, Keeper};
 use super::patch::Patch;
 use super::snapshot::{Hash, Look, Snapshot};
 use super::spares::{Spares, is_unread};
-use super::sqlite::Depth;
-use crate::base::replace;
+use crate::base::{clock, replace};
 
 const VERSIONS: &str = "versions.json";
 /// Follows the database's name.
 const LOST: &str = ".lost-";
 /// A check of integrity is followed by so many times its length without one, unless the file is replaced.
 const PAUSE_PER_CHECK: u32 = 10;
+/// Rows are counted this often at least, so that each server knows which of them stay.
+const COUNT_EVERY: Duration = Duration::from_secs(6 * 3_600);
 
 pub(super) struct LocalCopy {
     pub(super) database: Database,
@@ -38,6 +40,8 @@ pub(super) struct LocalCopy {
     changed_since: Option<Instant>,
     /// What is in `own`, and in `changed`, once that was examined.
     contents: (Option<Contents>, Option<Contents>),
+    lasting: LastingRows,
+    next_count: Instant,
     next_check: Instant,
     /// The rows that `own` has at least.
     rows_min: u64,
@@ -69,6 +73,8 @@ impl LocalCopy {
             live: Live::Missing,
             changed_since: None,
             contents: (None, None),
+            lasting: LastingRows::default(),
+            next_count: Instant::now(),
             next_check: Instant::now(),
             rows_min: 0,
             rows_at_risk: None,
@@ -123,14 +129,19 @@ impl LocalCopy {
     /// The same, after a count of the own snapshot's rows if that can change the answer: what is known of them shrinks with each change.
     /// The first count does not wait for a change.
     pub(super) fn prove_harmless(&mut self, runtime: &Runtime) -> io::Result<bool> {
-        if let (Engine::Sqlite(sqlite), None) = (&self.database.engine, &self.contents.0)
-            && self.own.is_some()
+        if self.contents.0.is_none()
             && (self.rows_min == 0 || (self.has_changes_by_log() && !self.has_harmless_changes()))
         {
-            let own = sqlite.examine(runtime, &self.database.beside(Beside::Snapshot), Depth::Rows)?;
-            self.rows_min = self.contents.0.insert(own).all_rows();
+            self.examine_own(runtime, Depth::Rows)?;
         }
         Ok(self.has_harmless_changes())
+    }
+
+    pub(super) fn count_if_due(&mut self, runtime: &Runtime) -> io::Result<()> {
+        if Instant::now() >= self.next_count {
+            self.examine_own(runtime, Depth::Rows)?;
+        }
+        Ok(())
     }
 
     /// Whether there are changes, and SQLite's log has had them all.
@@ -150,29 +161,28 @@ impl LocalCopy {
             return Ok(false);
         }
         // A queue or a cache may shrink to nothing, but only a Redis that has started empty begins a new log.
-        let Engine::Sqlite(sqlite) = &self.database.engine else { return Ok(file == FileIdentity::Replaced) };
-        let examine = |which, depth| sqlite.examine(runtime, &self.database.beside(which), depth);
+        if matches!(self.database.engine, Engine::Redis(_)) {
+            return Ok(file == FileIdentity::Replaced);
+        }
         let begun = Instant::now();
         // What comes by the log was written by SQLite itself.
         let is_due = self.rows_at_risk.is_none() && begun >= self.next_check;
         let depth = if file == FileIdentity::Replaced || is_due { Depth::Integrity } else { Depth::Rows };
-        let (own, changed) = &mut self.contents;
-        let changed = match changed {
-            Some(known) => known,
-            None => changed.insert(examine(Beside::Changed, depth)?),
-        };
+        if self.contents.1.is_none() {
+            self.contents.1 = Some(self.examine(runtime, Beside::Changed, depth)?);
+        }
         if depth == Depth::Integrity {
             self.next_check = Instant::now() + begun.elapsed() * PAUSE_PER_CHECK;
         }
         // Damage that the last snapshot has too was accepted, or is none.
-        let own = match own {
-            Some(known) if known.is_damaged || !changed.is_damaged => known,
-            Some(_) | None => {
-                let depth = if changed.is_damaged { Depth::Integrity } else { Depth::Rows };
-                own.insert(examine(Beside::Snapshot, depth)?)
-            }
-        };
-        let is_suspect = changed.is_suspect(own, file);
+        let is_damaged = |contents: &Option<Contents>| contents.as_ref().is_some_and(|it| it.is_damaged);
+        if is_damaged(&self.contents.1) && !is_damaged(&self.contents.0) {
+            self.examine_own(runtime, Depth::Integrity)?;
+        } else if self.contents.0.is_none() {
+            self.examine_own(runtime, Depth::Rows)?;
+        }
+        let (Some(own), Some(changed)) = &self.contents else { return Ok(false) };
+        let is_suspect = changed.is_suspect(own, file, &self.lasting);
         if is_suspect || file == FileIdentity::Replaced || changed.is_much_smaller(own) {
             self.keep_own();
         }
@@ -185,8 +195,10 @@ impl LocalCopy {
         };
         let left = self.rows_at_risk.map_or(0, |rows| self.rows_min.saturating_sub(rows));
         self.adopt(version, changed, Beside::Changed)?;
-        self.rows_min = contents.as_ref().map_or(left, Contents::all_rows);
-        self.contents = (contents, None);
+        self.rows_min = left;
+        if let Some(contents) = contents {
+            self.set_own_contents(contents);
+        }
         self.set_changed(None);
         Ok(())
     }
@@ -305,6 +317,24 @@ impl LocalCopy {
     pub(super) fn wait_for_threads(&mut self) {
         self.keeper.wait();
         self.spares.wait(&self.database);
+    }
+
+    fn examine_own(&mut self, runtime: &Runtime, depth: Depth) -> io::Result<()> {
+        if self.own.is_some() && matches!(self.database.engine, Engine::Sqlite(_)) {
+            let contents = self.examine(runtime, Beside::Snapshot, depth)?;
+            self.set_own_contents(contents);
+        }
+        Ok(())
+    }
+
+    fn examine(&self, runtime: &Runtime, which: Beside, depth: Depth) -> io::Result<Contents> {
+        examine(runtime, &self.database.tree, &self.database.beside(which), depth)
+    }
+
+    fn set_own_contents(&mut self, contents: Contents) {
+        self.lasting.add(&contents, clock::unix_ms());
+        (self.rows_min, self.next_count) = (contents.all_rows(), Instant::now() + COUNT_EVERY);
+        self.contents.0 = Some(contents);
     }
 
     fn add_changes(&mut self, patch: &Patch) -> io::Result<()> {

@@ -13,19 +13,21 @@ use stead_proto::site::Site;
 use tokio::runtime::Runtime;
 
 use super::redis::{self, Redis};
+use super::shell::Connection;
 use super::snapshot::Look;
-use super::sqlite::{Connection, Sqlite};
+use super::sqlite::Sqlite;
 use crate::features::files::tree::{Tree, Unusable};
 
-/// A backup of an outdated snapshot would pass for a current one.
+/// A backup of an outdated snapshot would pass for a current one. The application could put a link in its place.
 const CHECK_SNAPSHOT: &str = r#"
-[ -z "$(find "$directory/.stead-$name.snapshot" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
+file=.stead-$name.snapshot
+[ -f "$file" ] && [ ! -h "$file" ] || { echo 'it has no snapshot' >&2; exit 1; }
+[ -z "$(find "$file" -mmin +30)" ] || { echo 'its snapshot has not been current for 30 minutes' >&2; exit 1; }
 "#;
 /// The lock keeps the agent from using the file for a later snapshot. It may still rename it, for which `tar` exits with 1.
 const ARCHIVE_SQLITE: &str = r#"
-file=$directory/.stead-$name.snapshot
 until [ "$file" -ef /dev/fd/3 ]; do exec 3<"$file"; flock --shared 3 || exit; done
-tar --create --directory /dev/fd --dereference --warning=no-file-changed --transform "s|.*|$name|" 3 || [ $? = 1 ]
+tar --create --absolute-names --dereference --warning=no-file-changed --transform "s|.*|$name|" /dev/fd/3 || [ $? = 1 ]
 "#;
 
 pub(super) struct Database {
@@ -59,7 +61,7 @@ impl Database {
         let tree = Arc::new(Tree::open(Path::new(spec.directory()), spec.intake)?);
         let (name, engine) = if spec.is_sqlite() {
             let name = spec.path.rsplit('/').next().unwrap_or_default();
-            (name, Engine::Sqlite(Sqlite::new(tree.clone(), spec.directory(), name)))
+            (name, Engine::Sqlite(Sqlite::new(tree.clone(), name)))
         } else {
             (redis::NAME, Engine::Redis(Redis::new(tree.clone(), site.redis_of(spec).cloned())))
         };
@@ -128,13 +130,12 @@ impl Database {
     }
 }
 
-/// A script that gets the section's path, and prints its snapshot as a tar archive with the application's names.
+/// A script that starts in the directory and gets the database's name, and prints its snapshot as a tar archive with the application's names.
 pub(in crate::features::files) fn archive_script(spec: &FilesSpec) -> String {
     if spec.is_sqlite() {
-        ["directory=${0%/*} name=${0##*/}", CHECK_SNAPSHOT, ARCHIVE_SQLITE].concat()
+        ["name=$0", CHECK_SNAPSHOT, ARCHIVE_SQLITE].concat()
     } else {
-        ["directory=$0 name=", redis::NAME, CHECK_SNAPSHOT, r#"cat "$directory/.stead-$name.snapshot""#]
-            .concat()
+        ["name=", redis::NAME, CHECK_SNAPSHOT, r#"cat "$file""#].concat()
     }
 }
 
@@ -156,8 +157,13 @@ mod tests {
             let path = path.display().to_string();
             let spec = FilesSpec { on: Vec::new(), path, every_ms: 5_000, kind, intake: Intake::default() };
             let script = archive_script(&spec);
-            let archive =
-                || std::process::Command::new("sh").args(["-c", &script, &spec.path]).output().unwrap();
+            let archive = || {
+                std::process::Command::new("sh")
+                    .args(["-c", &script, name])
+                    .current_dir(&directory)
+                    .output()
+                    .unwrap()
+            };
             assert!(archive().status.success());
             snapshot.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
             assert!(!archive().status.success());

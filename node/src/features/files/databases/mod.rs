@@ -2,11 +2,14 @@
 //!
 //! `stead_proto::features::files::sqlite` decides.
 
+mod contents;
 mod copy;
 mod database;
 mod history;
+mod locks;
 mod patch;
 mod redis;
+mod shell;
 mod snapshot;
 mod spares;
 mod sqlite;
@@ -15,6 +18,7 @@ mod tail;
 mod tests;
 mod transfer;
 mod wal;
+mod whole_copy;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,21 +27,21 @@ use std::time::{Duration, Instant, SystemTime};
 
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::brake::{FileIdentity, FilesAnswer, FilesOrder, FilesRequest};
-use stead_proto::features::files::handover::{Round, Sending};
+use stead_proto::features::files::handover::{Obstacle, Round, Sending};
 use stead_proto::features::files::sqlite::{
     Brake as Braking, Facts, Live, Origin, PAGES_SINCE, Silence, Step, Version,
 };
 use stead_proto::id::NodeId;
-use stead_proto::mesh::Observation;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
 use super::job::{Job, PATIENCE, silence_text};
 use super::messages::{Answer, Question};
 use crate::base::clock;
+pub(crate) use contents::FIRST_DAMAGE;
 use copy::LocalCopy;
-use database::Database;
 pub(super) use database::archive_script;
+use database::{Database, Engine};
 pub(super) use transfer::Offer;
 use transfer::Unit;
 
@@ -105,7 +109,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             Ok(seen)
         });
         if round.is_err() {
-            copying.end_sending();
+            copying.end_sending(Err(Obstacle::CannotRead));
         }
         let seen = round.unwrap_or_else(|why| FilesSeen {
             problem: Some(format!("cannot copy {name}: {why}")),
@@ -125,18 +129,15 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
 
 impl Copying<'_> {
     fn round(&mut self, copy: &mut LocalCopy) -> io::Result<FilesSeen> {
-        let Job { context, name, spec, .. } = self.job;
+        let Job { context, spec, .. } = self.job;
         let (me, state) = (&context.me, context.state());
         let (looked_at, is_hurried) = (Instant::now(), std::mem::take(&mut self.offer.lock().is_hurried));
         let looked_on_clock = clock::now();
         copy.look(self.runtime)?;
         let has_changed = copy.live == Live::Changed;
-        // In an ordered move, the log names the successor already.
-        let holder = state
-            .files_holder(name)
-            .map(|(holder, index)| (self.sending.as_ref().map_or(holder, |_| *me), index));
+        let (holder, has_lease) = (self.holder(), self.job.has_lease());
         let is_holder = holder.is_some_and(|(holder, _)| holder == *me);
-        if is_holder {
+        if has_lease {
             self.origin = Origin::Visitors;
         }
         let request = self.brake.request(self.job);
@@ -201,7 +202,7 @@ impl Copying<'_> {
         {
             own.file.set_modified(SystemTime::now())?;
         }
-        if !is_holder && copy.live == Live::Same {
+        if !has_lease && copy.live == Live::Same {
             self.origin = Origin::Stray;
         }
         let mut offered = self.offer.lock();
@@ -210,20 +211,39 @@ impl Copying<'_> {
         if is_news && unit == Unit::Pages && self.sending.is_none() {
             self.job.hurry_peers();
         }
+        let has_lost_log = match &mut copy.database.engine {
+            Engine::Sqlite(sqlite) => sqlite.has_lost_log(),
+            Engine::Redis(_) => false,
+        };
+        if has_lost_log {
+            self.end_sending(Err(Obstacle::CannotRead));
+        }
         self.send(copy, looked_on_clock, has_changed);
+        if self.sending.is_none() {
+            copy.count_if_due(self.runtime)?;
+        }
         for (node, (version, age)) in answers {
             if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
                 self.peers.entry(node).or_default().behind = Some(age);
             }
         }
-        Ok(self.seen(copy, &step))
+        Ok(self.seen(copy, &step, has_lost_log))
+    }
+
+    /// With the log index of its plan. In an ordered move, the log names the successor while the holder still writes.
+    fn holder(&self) -> Option<(NodeId, u64)> {
+        let me = self.job.context.me;
+        let (named, index) = self.job.context.states.borrow().files_holder(&self.job.name)?;
+        if self.sending.is_some() {
+            return Some((me, index));
+        }
+        (named != me || self.job.has_lease()).then_some((named, index))
     }
 
     /// Whether the holder has harmless changes in SQLite's log. Any others wait for the usual time, so that the brake sees
     /// the whole of a mistake. An error comes again in the next round.
     fn has_news(&self, copy: &mut LocalCopy) -> bool {
-        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
-        holder.is_some_and(|(holder, _)| holder == self.job.context.me)
+        self.holder().is_some_and(|(holder, _)| holder == self.job.context.me)
             && copy.live == Live::Same
             && copy.look_at_log().unwrap_or(false)
             && copy.prove_harmless(self.runtime).unwrap_or(false)
@@ -241,16 +261,15 @@ impl Copying<'_> {
         let its =
             if let Some(Answer::Version { version, .. }) = &answer { Some(version.as_ref()) } else { None };
         let round = Round { looked_at, has_changed, own: copy.version(), of_successor: its };
-        if sending.take(round) || self.brake.now.is_held {
-            self.end_sending();
+        let result = if self.brake.now.is_held { Some(Err(Obstacle::Held)) } else { sending.take(round) };
+        if let Some(result) = result {
+            self.end_sending(result);
         }
     }
 
-    fn end_sending(&self) {
+    fn end_sending(&self, result: Result<(), Obstacle>) {
         if let Some(sending) = &self.sending {
-            let sent = Observation::Sent { name: self.job.name.clone(), begun: sending.handover.begun };
-            // An error means that the core has ended.
-            let _ = self.job.context.events.blocking_send(sent.into());
+            self.job.report_sent(sending.handover, result);
         }
     }
 
@@ -320,7 +339,7 @@ impl Copying<'_> {
         answers
     }
 
-    fn seen(&self, copy: &LocalCopy, step: &Step) -> FilesSeen {
+    fn seen(&self, copy: &LocalCopy, step: &Step, has_lost_log: bool) -> FilesSeen {
         let (Job { name, spec, .. }, state) = (self.job, self.job.context.states.borrow().clone());
         let is_old =
             |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > PATIENCE + 4 * self.job.half();
@@ -328,7 +347,18 @@ impl Copying<'_> {
         let problem = if self.brake.now.is_held {
             Some(brake::held_text(
                 self.job,
-                &format!("a database {name} that is damaged, replaced or much smaller"),
+                &format!(
+                    "a database {name} that is damaged, replaced or much smaller, and copies no later change"
+                ),
+            ))
+        } else if has_lost_log {
+            Some(format!(
+                "cannot copy {name}: another program has deleted its -wal file under the application. Have the application export its data now, because a restart loses the last changes"
+            ))
+        } else if matches!(&copy.database.engine, Engine::Sqlite(sqlite) if !sqlite.is_writable()) {
+            Some(format!(
+                "could not take changes of {name} after a move: {} belongs to another user than its directory. Give both to one user",
+                spec.path
             ))
         } else if let Some(lost) = copy.lost() {
             Some(format!(

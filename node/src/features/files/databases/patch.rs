@@ -13,6 +13,11 @@ const ROW_BYTES_MIN: u64 = 6;
 /// That of the file, at the start of the first page. All offsets are from SQLite, "Database File Format".
 pub(super) const HEADER_BYTES: usize = 100;
 const PAGE_SIZE_AT: usize = 16;
+/// The versions in the header if the database has a write-ahead log.
+pub(super) const HAS_LOG: (usize, [u8; 2]) = (18, [2, 2]);
+/// The count of pages is valid only if the two counts of changes are equal.
+pub(super) const PAGE_COUNT_AT: usize = 28;
+const CHANGE_COUNTS_AT: [usize; 2] = [24, 92];
 const FREE_PAGES_AT: usize = 36;
 /// The first byte of a leaf of a table, and of an index or a table without rowid.
 const LEAVES: [u8; 2] = [13, 10];
@@ -66,6 +71,17 @@ impl Patch {
 /// `None` unless this is the start of a SQLite database.
 pub(super) fn page_bytes(header: &[u8]) -> Option<u64> {
     page_size(u16::from_be_bytes(field(header, PAGE_SIZE_AT))).filter(|_| header.starts_with(SQLITE_MAGIC))
+}
+
+pub(super) fn has_log(header: &[u8]) -> bool {
+    field(header, HAS_LOG.0) == HAS_LOG.1
+}
+
+/// The length of the database, if its header has that.
+pub(super) fn stated_bytes(header: &[u8]) -> Option<u64> {
+    let [changes, valid_for] = CHANGE_COUNTS_AT.map(|at| field::<4>(header, at));
+    let pages = u64::from(u32::from_be_bytes(field(header, PAGE_COUNT_AT)));
+    (pages > 0 && changes == valid_for).then_some(pages * page_bytes(header)?)
 }
 
 /// SQLite writes the largest size as 1.

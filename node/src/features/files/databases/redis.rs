@@ -160,7 +160,7 @@ impl Redis {
                 }
                 let mut partial = self.tree.begin()?;
                 io::copy(content, &mut partial.file)?;
-                partial.seal(MODE, clock::unix_ms())?;
+                partial.seal(self.tree.mode_for_writers().try_into().unwrap_or(MODE), clock::unix_ms())?;
                 self.tree.install(&partial.staged, path).map(drop)
             })?;
         }

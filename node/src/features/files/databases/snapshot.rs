@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use stead_proto::limits::SQLITE_BYTES_MAX;
 
-use super::patch::{HEADER_BYTES, Patch, field, page_bytes};
+use super::patch::{HEADER_BYTES, PAGE_COUNT_AT, Patch, field, page_bytes};
 use crate::base::disk::ensure_room;
 use crate::features::files::tree::length;
 
@@ -20,7 +20,6 @@ const BLOCKS_PER_READ_MAX: usize = 8;
 const COUNTERS: [std::ops::Range<usize>; 4] = [18..20, 24..28, 40..44, 92..100];
 /// The start of the header, which says how pages are laid out.
 const KIND_BYTES: usize = 24;
-const PAGE_COUNT_AT: usize = 28;
 /// A peer that has missed more snapshots than this fetches blocks instead of pages.
 const STEPS_MAX: usize = 256;
 

@@ -1,72 +1,73 @@
-//! Reads and replaces a SQLite database, by SQLite's own `sqlite3` with the rights of the directory's owner.
+//! Reads a SQLite database from its files, and changes it by SQLite's own `sqlite3`.
 //!
-//! **Invariant.** The database is copied and changed only under SQLite's own locks, so the
-//! application may keep it open. No session stays open: the last one to close folds the `-wal` file back, and only then may
-//! an operator copy or replace the file.
+//! **Invariant.** Only a server that takes another's changes opens the database with SQLite. It does that as the application's user
+//! and under SQLite's locks, so the application may keep it open. No session stays open: the last one to close folds the `-wal`
+//! file back, and only then may an operator copy or replace the file.
 
-use std::fs::File;
+use std::fs::{File, Metadata, Permissions};
 use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::files::FilePath;
-use stead_proto::features::files::brake::Contents;
+use rustix::fs::OFlags;
 use tokio::runtime::Runtime;
-use tokio::time::timeout;
 
-use super::patch::Patch;
+use super::patch::{self, HAS_LOG, Patch};
+use super::shell::{self, Connection};
 use super::snapshot::{Look, Snapshot, checked};
 use super::tail::Tail;
-use super::wal;
+use super::whole_copy::{self, Copied, Source};
+use super::{locks, wal};
 use crate::base::disk::{Stamp, ensure_room};
-use crate::features::database::Session;
+use crate::features::files::sandbox::{Purpose, User};
 use crate::features::files::tree::Tree;
 
-/// For copying the largest database on a slow disk.
-const ANSWER_WITHIN: Duration = Duration::from_secs(300);
 /// Damage to the file shows only in a whole copy. A database that changes gets one after so many times the length of the last.
 const PAUSE_PER_COPY: u32 = 1_000;
 const COPY_PAUSE_MIN: Duration = Duration::from_secs(60);
-/// The versions in the file's header if it has a write-ahead log, and the number that tells connections of a new schema.
-const HAS_LOG: (usize, [u8; 2]) = (18, [2, 2]);
+/// The number in the file's header that tells connections of a new schema.
 const SCHEMA_VERSION_AT: usize = 40;
-/// Tables whose names need no escaping. A name is text from the application, or from another server.
-const TABLES: &str =
-    "select name from sqlite_master where type = 'table' and rootpage > 0 and name not glob 'sqlite_*'
-  and name not glob '*[^A-Za-z0-9_ .-]*' limit 10000";
+/// The last connection deletes the index, and closes it right afterwards.
+const CLOSES_WITHIN: Duration = Duration::from_millis(300);
 
 pub(super) struct Sqlite {
     tree: Arc<Tree>,
-    directory: String,
     name: String,
     /// From the last whole copy on, and with the time for the next.
     tail: Option<(Tail, Instant)>,
-}
-
-/// How much of a snapshot is examined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Depth {
-    Rows,
-    /// Also every page and index, which takes many times as long.
-    Integrity,
-}
-
-/// A session that closes cleanly when it is dropped.
-pub(super) struct Connection<'a> {
-    runtime: &'a Runtime,
-    session: Option<Session>,
+    /// The index that was there last.
+    index: Option<File>,
 }
 
 impl Sqlite {
-    pub(super) fn new(tree: Arc<Tree>, directory: &str, name: &str) -> Self {
-        Self { tree, directory: directory.into(), name: name.into(), tail: None }
+    pub(super) fn new(tree: Arc<Tree>, name: &str) -> Self {
+        Self { tree, name: name.into(), tail: None, index: None }
     }
 
     /// `None` if it is missing or empty.
     pub(super) fn file(&self) -> io::Result<Option<File>> {
-        let path = FilePath::try_from(self.name.clone().into_bytes()).map_err(io::Error::other)?;
-        Ok(self.tree.read(&path)?.filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)))
+        Ok(self.open("", OFlags::RDONLY)?.filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)))
+    }
+
+    /// Whether another program has deleted the log under the application, so that its commits are in no file.
+    pub(super) fn has_lost_log(&mut self) -> bool {
+        let is_lost = |index: &File| {
+            index.metadata().is_ok_and(|index| index.nlink() == 0) && locks::is_in_use(index).unwrap_or(false)
+        };
+        if self.index.as_ref().is_some_and(is_lost) {
+            std::thread::sleep(CLOSES_WITHIN);
+            if self.index.as_ref().is_some_and(is_lost) {
+                return true;
+            }
+        }
+        self.index = self.open("-shm", OFlags::RDONLY).ok().flatten();
+        false
+    }
+
+    /// Whether this server could take another's changes.
+    pub(super) fn is_writable(&self) -> bool {
+        self.about("").is_none_or(|file| self.tree.user_of(&file) == file.uid() || file.mode() & 0o022 != 0)
     }
 
     /// What was written since the last call or copy. `None` if that takes a whole copy.
@@ -89,45 +90,19 @@ impl Sqlite {
         let (begun, tail) = (Instant::now(), Tail::begin(self.tree.clone(), &self.name));
         ensure_room(file, checked(file.metadata()?.len())?)?;
         let copy = self.tree.create(target)?;
-        // Without a transaction, each commit of the application would make the copy begin again. The pragma begins it
-        // without reading the schema, which a newer SQLite may have written.
-        self.connect(runtime)?
-            .query(&format!("begin; pragma schema_version;\n.backup --async {target}\ncommit"))?;
-        let copy = Snapshot::of(copy)?;
-        self.tail = Some((tail, begun + COPY_PAUSE_MIN.max(begun.elapsed() * PAUSE_PER_COPY)));
-        Ok(Look::Copied(copy))
-    }
-
-    /// What this `sqlite3` cannot read, such as an index with a collation of the application, is left out.
-    pub(super) fn examine(&self, runtime: &Runtime, snapshot: &str, depth: Depth) -> io::Result<Contents> {
-        let mut contents = Contents::default();
-        let mut ask = |sql: &str| {
-            let file = format!("file:{snapshot}?immutable=1");
-            match self.start(runtime, &file)?.query(sql) {
-                Err(error) if error.kind() == io::ErrorKind::Other => {
-                    contents.is_damaged |= error.to_string().contains("disk image is malformed");
-                    Ok(None)
-                }
-                answer => answer.map(Some),
-            }
-        };
-        let tables = ask(TABLES)?.unwrap_or_default();
-        let count = |table| format!("select count(*) from \"{table}\" not indexed;\n");
-        let counts = ask(&(tables.lines().map(count).collect::<String>() + "select 0"))?.unwrap_or_default();
-        let check = |pragma| format!("pragma ignore_check_constraints = on; pragma {pragma}(20)");
-        let mut findings = None;
-        for pragma in ["integrity_check", "quick_check"].into_iter().filter(|_| depth == Depth::Integrity) {
-            findings = findings.map_or_else(|| ask(&check(pragma)), |found| Ok(Some(found)))?;
+        let copied = Source { tree: &self.tree, name: &self.name }.copy_to(&copy, target)?;
+        if copied == Copied::WithJournal {
+            let sqlite3 = self.tree.command("sqlite3", Purpose::WriteDatabase)?;
+            Connection::open(runtime, sqlite3, &shell::path(target))?.query("pragma schema_version")?;
         }
-        // Values that break a column's rules are the application's own business.
-        contents.is_damaged |=
-            findings.unwrap_or_default().lines().any(|line| line != "ok" && !line.contains(" value in "));
-        contents.rows = tables
-            .lines()
-            .map(String::from)
-            .zip(counts.lines().filter_map(|rows| rows.parse().ok()))
-            .collect();
-        Ok(contents)
+        // An attempt in vain may have left one.
+        let _ = self.tree.unlink(&format!("{target}-journal"));
+        whole_copy::trim(&copy)?;
+        let copy = Snapshot::of(copy)?;
+        if copied == Copied::AsIndexed {
+            self.tail = Some((tail, begun + COPY_PAUSE_MIN.max(begun.elapsed() * PAUSE_PER_COPY)));
+        }
+        Ok(Look::Copied(copy))
     }
 
     /// Keeps the application from writing until the result is dropped.
@@ -139,24 +114,31 @@ impl Sqlite {
     /// Replaces the content with that of a file beside it.
     pub(super) fn replace(&mut self, runtime: &Runtime, with: &str) -> io::Result<()> {
         self.forget();
-        self.connect(runtime)?.query(&format!(".restore {with}\nselect 1")).map(drop)
+        let source = self.tree.read_own(with).ok_or(io::ErrorKind::NotFound)?;
+        self.tree.create_for_writers(&self.name)?;
+        let mut connection = self.connect(runtime)?;
+        if self.user().id != self.tree.owner.0 {
+            source.set_permissions(Permissions::from_mode(0o640))?;
+        }
+        let restored = connection.query(&format!(".restore {}\nselect 1", shell::unchanging(with)));
+        source.set_permissions(Permissions::from_mode(0o600))?;
+        restored.map(drop)
     }
 
     /// Commits a patch to a database that has a write-ahead log, and returns `false` for any other. Nothing may have been written
     /// since the state for which the patch was made.
     pub(super) fn apply(&self, mut lock: Connection<'_>, mut patch: Patch) -> io::Result<bool> {
-        let (open, (versions_at, versions)) =
-            (|end| self.tree.edit_own(&format!("{}{end}", self.name)), HAS_LOG);
-        let mut found = [0; 2];
-        self.file()?
-            .map(|file| file.read_exact_at(&mut found, versions_at.try_into().unwrap_or_default()))
-            .transpose()?;
-        let (Some((tail, _)), Some(log), Some(index), Some(first), true) =
-            (&self.tail, open("-wal"), open("-shm"), patch.pages.get_mut(&0), found == versions)
+        let edit = |ending| self.open(ending, OFlags::RDWR).ok().flatten();
+        let (Some((tail, _)), Some(file), Some(log), Some(index), Some(first)) =
+            (&self.tail, self.file()?, edit("-wal"), edit("-shm"), patch.pages.get_mut(&0))
         else {
             return Ok(false);
         };
+        if !patch::has_log(&whole_copy::header(&file)?) {
+            return Ok(false);
+        }
         let schema: i32 = lock.query("pragma schema_version")?.parse().map_err(io::Error::other)?;
+        let (versions_at, versions) = HAS_LOG;
         first.splice(versions_at..versions_at + 2, versions);
         first.splice(SCHEMA_VERSION_AT..SCHEMA_VERSION_AT + 4, schema.wrapping_add(1).to_be_bytes());
         let mut reader = tail.lock();
@@ -180,38 +162,44 @@ impl Sqlite {
     }
 
     fn connect<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {
-        self.start(runtime, &format!("./{}", self.name))
-    }
-
-    fn start<'a>(&self, runtime: &'a Runtime, file: &str) -> io::Result<Connection<'a>> {
-        let (mut command, _entered) =
-            (self.tree.command(self.directory.as_ref(), "sqlite3"), runtime.enter());
-        // Only with more rights than the application's does a link matter. SQLite before 3.31 lacks the option.
-        let is_privileged = self.tree.owner.0 == 0 || command.as_std().get_program() != "sqlite3";
-        command.args(is_privileged.then_some("-nofollow")).arg(file);
-        let missing = |_| {
-            io::Error::new(io::ErrorKind::NotFound, "cannot run sqlite3. Install it: apt-get install sqlite3")
+        let is_in_use = match self.open("-shm", OFlags::RDONLY)? {
+            Some(index) => locks::is_in_use(&index)?,
+            None => false,
         };
-        let session = Session::open_sqlite(command).map_err(missing)?;
-        Ok(Connection { runtime, session: Some(session) })
-    }
-}
-
-impl Connection<'_> {
-    /// An error of SQLite itself is of the kind [`io::ErrorKind::Other`].
-    fn query(&mut self, sql: &str) -> io::Result<String> {
-        let mut session = self.session.take().ok_or(io::ErrorKind::NotConnected)?;
-        let answer = self.runtime.block_on(async { timeout(ANSWER_WITHIN, session.query(sql)).await })?;
-        self.session = Some(session);
-        answer.map_err(io::Error::other)
-    }
-}
-
-impl Drop for Connection<'_> {
-    fn drop(&mut self) {
-        if let Some(session) = self.session.take() {
-            // After that time it is killed.
-            let _ = self.runtime.block_on(async { timeout(ANSWER_WITHIN, session.close()).await });
+        let user = self.user();
+        let mut sqlite3 = self.tree.command_of(&user, "sqlite3", Purpose::WriteDatabase)?;
+        if user.id == 0 {
+            // SQLite before 3.31 follows links, and refuses this option.
+            sqlite3.arg("-nofollow");
         }
+        let mut connection = Connection::open(runtime, sqlite3, &shell::path(&self.name))?;
+        if is_in_use {
+            // A program that opens and closes its database as a plain file loses its lock on that. This session would then take
+            // itself for the last one, and delete the log.
+            connection.query(".dbconfig no_ckpt_on_close on\nselect 1")?;
+        }
+        Ok(connection)
+    }
+
+    /// The user who can open the log that is there, and whose log the application can open.
+    fn user(&self) -> User {
+        let (owner, directory_group) = self.tree.owner;
+        let database = self.about("");
+        let index = self.about("-shm");
+        let group_of = |file: &Metadata| Some(file.gid()).filter(|group| *group != 0);
+        let model = index.as_ref().or(database.as_ref());
+        User {
+            id: model.map_or(owner, |file| self.tree.user_of(file)),
+            group: model.and_then(group_of).unwrap_or(directory_group),
+            other_groups: database.iter().filter_map(group_of).chain([directory_group]).collect(),
+        }
+    }
+
+    fn open(&self, ending: &str, access: OFlags) -> io::Result<Option<File>> {
+        self.tree.open_as_application(&format!("{}{ending}", self.name), access)
+    }
+
+    fn about(&self, ending: &str) -> Option<Metadata> {
+        self.tree.about_own(&format!("{}{ending}", self.name)).filter(Metadata::is_file)
     }
 }

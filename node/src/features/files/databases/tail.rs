@@ -9,6 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use rustix::fs::OFlags;
+
+use super::locks;
 use super::patch::Patch;
 use super::wal::{Commits, Index};
 use crate::base::clock;
@@ -93,10 +96,16 @@ impl Reader {
     }
 
     fn see(&self) -> Option<(Seen, Option<File>)> {
-        let open = |ending| self.tree.read_own(&format!("{}{ending}", self.name));
-        let (now, about) = (clock::unix_ms(), self.tree.about_own(&self.name)?);
-        let index = open("-shm").and_then(|index| Index::read(&index));
-        let log = open("-wal").filter(|log| log.metadata().is_ok_and(|log| log.len() > 0));
+        let open =
+            |ending| self.tree.open_as_application(&format!("{}{ending}", self.name), OFlags::RDONLY).ok();
+        let (now, database) = (clock::unix_ms(), open("")??);
+        let about = database.metadata().ok()?;
+        // With `locking_mode = exclusive`, the application keeps its index to itself.
+        if locks::is_exclusive(&database).ok()? {
+            return None;
+        }
+        let index = open("-shm")?.and_then(|index| Index::read(&index));
+        let log = open("-wal")?.filter(|log| log.metadata().is_ok_and(|log| log.len() > 0));
         let is_consistent = index.map_or(log.is_none(), |index| index.end.frames == 0 || log.is_some());
         let file = Stamp::of(&about);
         (is_consistent && file == Stamp::of(&self.tree.about_own(&self.name)?))

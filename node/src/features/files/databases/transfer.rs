@@ -75,7 +75,10 @@ impl Offer {
                 answer
             }
             (Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. }, None)
-            | (Question::Changes(_) | Question::Read { .. } | Question::ReadMany(_), _) => Answer::Unready,
+            | (
+                Question::Changes(_) | Question::Read { .. } | Question::ReadMany(_) | Question::HasTaken(_),
+                _,
+            ) => Answer::Unready,
         }
     }
 

@@ -7,6 +7,7 @@ use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 
 use super::patch::{Patch, field, page_size};
+use super::snapshot::checked;
 use crate::base::random;
 use crate::features::files::tree::length;
 
@@ -55,6 +56,21 @@ struct Checksum {
 pub(super) struct Commits {
     pub(super) patch: Patch,
     pub(super) count: u32,
+}
+
+/// Reads one frame after the other.
+struct Frames<'a> {
+    log: &'a File,
+    place: Place,
+    buffer: Vec<u8>,
+}
+
+struct Frame<'a> {
+    /// The first page of the file has the number 0, unlike in SQLite.
+    number: u32,
+    page: &'a [u8],
+    /// The length of the database, if the frame ends a commit.
+    bytes_after_commit: Option<u64>,
 }
 
 impl Index {
@@ -135,20 +151,15 @@ impl Commits {
     /// Reads on from `place` as long as the frames are valid, and until the log has `frames_max`. Returns the place after
     /// the last commit, or `None` if the changes are too many, or the index is wrong.
     pub(super) fn read(&mut self, log: &File, mut place: Place, frames_max: u32) -> Option<Place> {
-        let mut frame =
-            vec![0; FRAME_HEADER_BYTES + usize::try_from(place.page_bytes).ok().filter(|bytes| *bytes > 0)?];
-        let (mut next, mut open) = (place, Patch::default());
-        while next.frames < frames_max && log.read_exact_at(&mut frame, next.offset()).is_ok() {
-            let (header, page) = frame.split_at(FRAME_HEADER_BYTES);
-            let [number, pages] = [0, 4].map(|at| u32::from_be_bytes(field(header, at)));
-            if next.step(number, pages, page) != header {
-                break;
-            }
-            open.pages.insert(number.checked_sub(1)?, page.to_vec());
-            if pages > 0 {
-                open.bytes = u64::from(pages) * place.page_bytes;
+        let (mut frames, mut open) = (Frames::after(log, place)?, Patch::default());
+        while frames.place.frames < frames_max
+            && let Some(frame) = frames.next()
+        {
+            open.pages.insert(frame.number, frame.page.to_vec());
+            if let Some(bytes) = frame.bytes_after_commit {
+                open.bytes = bytes;
                 self.patch.extend(std::mem::take(&mut open));
-                (place, self.count) = (next, self.count.wrapping_add(1));
+                (place, self.count) = (frames.place, self.count.wrapping_add(1));
             }
             if open.is_too_large() || self.patch.is_too_large() {
                 return None;
@@ -156,6 +167,66 @@ impl Commits {
         }
         Some(place)
     }
+}
+
+impl<'a> Frames<'a> {
+    fn after(log: &'a File, place: Place) -> Option<Self> {
+        let page_bytes = usize::try_from(place.page_bytes).ok().filter(|bytes| *bytes > 0)?;
+        Some(Self { log, place, buffer: vec![0; FRAME_HEADER_BYTES + page_bytes] })
+    }
+
+    /// `None` at the first frame that is missing or not valid.
+    fn next(&mut self) -> Option<Frame<'_>> {
+        self.log.read_exact_at(&mut self.buffer, self.place.offset()).ok()?;
+        let (header, page) = self.buffer.split_at(FRAME_HEADER_BYTES);
+        let [number, pages] = [0, 4].map(|at| u32::from_be_bytes(field(header, at)));
+        let mut next = self.place;
+        if next.step(number, pages, page) != header {
+            return None;
+        }
+        let bytes_after_commit = (pages > 0).then(|| u64::from(pages) * next.page_bytes);
+        let frame = Frame { number: number.checked_sub(1)?, page, bytes_after_commit };
+        self.place = next;
+        Some(frame)
+    }
+}
+
+/// Before the first frame. `None` if the log has no valid header, so that SQLite ignores it.
+pub(super) fn start_of(log: &File) -> Option<Place> {
+    let mut header = [0; 32];
+    log.read_exact_at(&mut header, 0).ok()?;
+    let word = |at| u32::from_be_bytes(field(&header, at));
+    let mut checksum = Checksum { sums: [0; 2], is_big_endian: word(0) != MAGIC };
+    checksum.add(&field::<24>(&header, 0));
+    let page_bytes = page_size(word(8).try_into().unwrap_or(1))?;
+    let is_valid = word(0) & !1 == MAGIC && checksum.sums == [word(24), word(28)];
+    is_valid.then_some(Place { salts: [word(16), word(20)], frames: 0, checksum, page_bytes })
+}
+
+/// The place after the last whole commit.
+pub(super) fn last_commit(log: &File, start: Place) -> Place {
+    let (Some(mut frames), mut end) = (Frames::after(log, start), start) else { return start };
+    while let Some(frame) = frames.next() {
+        if frame.bytes_after_commit.is_some() {
+            end = frames.place;
+        }
+    }
+    end
+}
+
+/// Does to a copy of the database what a checkpoint would. Returns `false` if the log does not lead from `start` to `end`.
+pub(super) fn replay(log: &File, start: Place, end: Place, copy: &File) -> io::Result<bool> {
+    let Some(mut frames) = Frames::after(log, start) else { return Ok(false) };
+    let mut bytes = None;
+    while frames.place.frames < end.frames
+        && let Some(frame) = frames.next()
+    {
+        copy.write_all_at(frame.page, checked(u64::from(frame.number) * start.page_bytes)?)?;
+        bytes = frame.bytes_after_commit;
+    }
+    let Some(bytes) = bytes.filter(|_| frames.place == end) else { return Ok(false) };
+    copy.set_len(checked(bytes)?)?;
+    Ok(true)
 }
 
 /// Writes a patch as one commit. The caller holds SQLite's write lock.

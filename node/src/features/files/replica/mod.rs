@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
+use stead_proto::features::files::brake::Turnover;
 use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::undo::{Deed, Undo};
 use stead_proto::features::files::{Content, Entry, FilePath, Merge};
@@ -23,7 +24,7 @@ use stead_proto::limits::FILES_MAX;
 use super::batch::Batch;
 use super::index::{Index, Known};
 use super::intake::Receiver;
-use super::messages::{Answer, CHUNK_BYTES, Cursor, FILES_PER_READ_MAX, Question};
+use super::messages::{Answer, CHUNK_BYTES, Cursor, FILES_PER_READ_MAX, Question, Taken};
 use super::trash::{Trash, make_directory};
 use super::tree::{Staged, Tree, Unusable, length};
 use super::watcher::Watcher;
@@ -42,6 +43,14 @@ pub(super) struct Replica {
     watcher: Mutex<Watcher>,
     /// Whether a peer has said that it has new changes.
     is_hurried: AtomicBool,
+}
+
+/// How far this server has come with one peer's changes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    pub(super) taken: Cursor,
+    /// Whether it cannot store a later one.
+    pub(super) has_failed: bool,
 }
 
 #[derive(Default)]
@@ -63,6 +72,8 @@ struct Inner {
     installed: BTreeMap<FilePath, Stamp>,
     /// The index has files of a batch whose names a power cut could undo.
     is_unsynced: bool,
+    progress: Vec<Progress>,
+    turnover: Turnover,
 }
 
 impl Replica {
@@ -113,6 +124,16 @@ impl Replica {
         self.inner().run
     }
 
+    /// After this server's last change.
+    pub(super) fn end(&self) -> Cursor {
+        let inner = self.inner();
+        Cursor { run: inner.run, sequence: inner.index.sequence }
+    }
+
+    pub(super) fn set_progress(&self, progress: Vec<Progress>) {
+        self.inner_mut().progress = progress;
+    }
+
     /// Whether a peer has had new changes since the last call.
     pub(super) fn take_hurry(&self) -> bool {
         self.is_hurried.swap(false, Ordering::Relaxed)
@@ -147,6 +168,14 @@ impl Replica {
             Question::Hurry => {
                 self.is_hurried.store(true, Ordering::Relaxed);
                 Answer::Data(Vec::new())
+            }
+            Question::HasTaken(end) => {
+                self.is_hurried.store(true, Ordering::Relaxed);
+                Answer::Taken(match inner.progress.iter().find(|progress| progress.taken.run == end.run) {
+                    Some(progress) if progress.taken.sequence >= end.sequence => Taken::All,
+                    Some(progress) if progress.has_failed => Taken::Fails,
+                    Some(_) | None => Taken::NotYet,
+                })
             }
             Question::Version | Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. } => {
                 Answer::Unready

@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use sha2::{Digest as _, Sha256};
-use stead_proto::features::files::brake::Losses;
+use stead_proto::features::files::brake::{Losses, is_lasting};
 use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::limits::FILES_MAX;
 
@@ -105,7 +105,7 @@ impl Replica {
         self.inner_mut().skipped.retain(is_unseen);
         self.inner_mut().skipped.extend(walk.skipped);
         let mut failure = walk.failure.or(self.examine(tree, doubtful, &mut lost));
-        let losses = self.judge(&lost, braking);
+        let losses = self.judge(&lost, braking, tree.marked_unix_ms());
         let is_changed = paths.is_some_and(|paths| !paths.is_empty());
         if losses == Losses::PassOn {
             let is_confirmed =
@@ -228,21 +228,33 @@ impl Replica {
         failure
     }
 
-    /// A file that was moved is not lost.
-    fn judge(&self, lost: &Lost, braking: Braking) -> Losses {
+    /// A file that was moved is not lost, and one that has only just come may be a task of a queue.
+    fn judge(&self, lost: &Lost, braking: Braking, shared_unix_ms: u64) -> Losses {
+        let (now, inner) = (clock::unix_ms(), &mut *self.inner_mut());
         if braking == Braking::Off || lost.is_empty() {
-            return Losses::PassOn;
+            return inner.turnover.judge(Losses::PassOn, false, now);
         }
-        let inner = self.inner();
-        let hashes = || inner.index.contents().map(|(path, content)| (path, content.hash));
-        let present =
-            BTreeSet::from_iter(hashes().filter(|(path, _)| !lost.contains_key(*path)).map(|(_, hash)| hash));
-        let count = |paths: &BTreeMap<_, _>| {
-            hashes().filter(|(path, hash)| paths.contains_key(*path) && !present.contains(hash)).count()
+        let all = Vec::from_iter(inner.index.contents());
+        let present = all.iter().filter(|(path, _)| !lost.contains_key(*path));
+        let present = BTreeSet::from_iter(present.map(|(_, content)| content.hash));
+        // With whether there are more than at the last scan.
+        let judge = |files: &[(&FilePath, &Content)]| {
+            let count = |paths: &Lost| {
+                files
+                    .iter()
+                    .filter(|(path, it)| paths.contains_key(*path) && !present.contains(&it.hash))
+                    .count()
+            };
+            let [lost, lost_before, files] = [count(lost), count(&inner.lost), files.len()]
+                .map(|number| number.try_into().unwrap_or(u64::MAX));
+            (Losses::judge(lost, lost_before, files, braking == Braking::Holding), lost > lost_before)
         };
-        let [lost, lost_before, files] = [count(lost), count(&inner.lost), hashes().count()]
-            .map(|number| number.try_into().unwrap_or(u64::MAX));
-        Losses::judge(lost, lost_before, files, braking == Braking::Holding)
+        let mut lasting = all.clone();
+        lasting.retain(|(_, content)| is_lasting(content.modified_unix_ms, shared_unix_ms, now));
+        match (judge(&lasting), judge(&all)) {
+            ((Losses::PassOn, _), (losses, has_grown)) => inner.turnover.judge(losses, has_grown, now),
+            ((losses, _), _) => losses,
+        }
     }
 
     /// Brings one entry up to date. Returns `false` for a file that must be left alone.

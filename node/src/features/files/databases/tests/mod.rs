@@ -27,6 +27,8 @@ use super::transfer::{Offer, Unit, fetch};
 use crate::base::disk::Stamp;
 use crate::features::files::messages::{Answer, Question};
 
+mod harm;
+
 const NAME: &str = "shop.db";
 const TABLES: &str = "pragma journal_mode = wal; create table notes (id integer primary key, text unique)";
 /// What an application, its migrations and its operator do. None may lead to a wrong copy.
@@ -291,8 +293,8 @@ fn a_mass_deletion_by_the_log_is_suspect_and_everyday_work_needs_no_count() {
     let fill = "insert into notes (text) select randomblob(20) from generate_series(1, 20000)";
     for mistake in ["delete from notes", "drop table notes", "delete from notes where id % 4 > 0"] {
         let mut holder = Server::new();
-        holder.run(&format!("pragma secure_delete = off; {TABLES}"));
-        for sql in [ONE_ROW, fill, "delete from notes where id < 30"] {
+        holder.run(&format!("pragma secure_delete = off; {TABLES}; {fill}"));
+        for sql in [ONE_ROW, ONE_ROW, "delete from notes where id < 30"] {
             holder.run(sql);
             holder.publish();
         }
@@ -344,8 +346,12 @@ fn a_snapshot_stays_as_it_is_for_a_backup_and_under_another_name() {
     };
     let (snapshot, script) = (holder.path(".stead-shop.db.snapshot"), archive_script(&holder.spec));
     let before = fs::read(&snapshot).unwrap();
-    let mut backup =
-        Command::new("sh").args(["-c", &script, &holder.spec.path]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut backup = Command::new("sh")
+        .args(["-c", &script, NAME])
+        .current_dir(&holder.directory)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut archive = tar::Archive::new(backup.stdout.take().unwrap());
     let (mut entry, mut saved) = (archive.entries().unwrap().next().unwrap().unwrap(), Vec::new());
     change(&mut holder);
@@ -405,7 +411,10 @@ fn pair(sql: &str) -> (Server, Server) {
 
 impl Server {
     fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        Self::at(tempfile::tempdir().unwrap())
+    }
+
+    fn at(directory: tempfile::TempDir) -> Self {
         let spec = FilesSpec {
             on: Vec::new(),
             path: directory.path().join(NAME).display().to_string(),

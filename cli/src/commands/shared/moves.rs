@@ -1,0 +1,170 @@
+//! Planned moves of a site with files. One that would leave changes behind is refused, or called off by the holder.
+
+use super::change::{order, until, until_within};
+use super::session::Session;
+use crate::agreement::Agreement;
+use crate::exit::Failure;
+use crate::view;
+use crate::words::terminal_safe;
+use std::time::Duration;
+use stead_proto::features::files::handover::{ORDERED_SEND_MAX, Obstacle};
+use stead_proto::features::jobs::permits::FINISH_MAX;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::order::Act;
+
+/// A holder has handed over or called the move off by then.
+pub(crate) const DECIDED_WITHIN: Duration =
+    Duration::from_millis(FINISH_MAX.as_ms() + ORDERED_SEND_MAX.as_ms() + 10_000);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Move {
+    pub(crate) endpoint: Name,
+    pub(crate) to: NodeId,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Moved,
+    /// With the holder's reason.
+    CalledOff(String),
+}
+
+impl Move {
+    /// Those that take the site's files off a server.
+    pub(crate) fn all_from(agreement: &Agreement<'_>, node: NodeId) -> Result<Vec<Self>, Failure> {
+        let Some(state) = agreement.state().filter(|state| !state.site.files.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let mut all = Vec::new();
+        for endpoint in state.site.endpoints.keys() {
+            if agreement.holding(endpoint).holder != Some(node) {
+                continue;
+            }
+            let candidates = view::why(agreement, endpoint).map(|why| why.candidates).unwrap_or_default();
+            let next = candidates.iter().find(|candidate| candidate.verdict == "next");
+            match next.and_then(|next| state.member_named(&next.node)) {
+                Some(next) => all.push(Self { endpoint: endpoint.clone(), to: next.id }),
+                None if state.site.files_written_by(endpoint).next().is_none() => {}
+                None => {
+                    return Err(Failure::Failed(format!(
+                        "no server can take {endpoint} and its data over: `stead why {endpoint}` shows why. Nothing was changed"
+                    )));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn act(&self) -> Act {
+        Act::Move { endpoint: self.endpoint.clone(), to: self.to }
+    }
+
+    /// Orders it, and waits for its end.
+    pub(crate) async fn carry_out(&self, session: &Session) -> Result<(), Failure> {
+        self.check(session).await?;
+        let done = order(session, self.act(), &session.ask().await, String::new()).await?;
+        match self.wait(session, done.index).await {
+            Some(Outcome::Moved) => Ok(()),
+            Some(Outcome::CalledOff(why)) => Err(self.called_off(&why)),
+            None => Err(Failure::Unknown(format!("{} has not moved yet: see `stead status`", self.endpoint))),
+        }
+    }
+
+    /// Fails if the reports show that something would stay behind. A server that is catching up gets a moment.
+    pub(crate) async fn check(&self, session: &Session) -> Result<(), Failure> {
+        let what = "waiting until the other server has all files";
+        if until(session, what, |agreement| self.obstacle(agreement).is_none()).await {
+            return Ok(());
+        }
+        let why = self.obstacle(&Agreement::of(&session.ask_again().await));
+        why.map_or(Ok(()), |why| Err(self.refused(&why)))
+    }
+
+    /// `order` is its log index, if the mesh has told that. `None` if the time runs out.
+    pub(crate) async fn wait(&self, session: &Session, order: Option<u64>) -> Option<Outcome> {
+        let answers = session.ask_again().await;
+        let agreement = Agreement::of(&answers);
+        let state = agreement.state();
+        let has_files = state.is_some_and(|state| !state.site.files.is_empty());
+        let within =
+            if has_files { session.timeout().unwrap_or(DECIDED_WITHIN) } else { session.order_within() };
+        let to = state.map(|state| state.name_of(self.to)).unwrap_or_default();
+        let what = format!("waiting until {to} serves {}", self.endpoint);
+        let outcome = std::sync::Mutex::new(None);
+        let has_ended = |agreement: &Agreement<'_>| {
+            let Ok(mut outcome) = outcome.lock() else { return true };
+            *outcome = self.outcome(agreement, order);
+            outcome.is_some()
+        };
+        until_within(session, within, &what, has_ended).await;
+        outcome.into_inner().ok().flatten()
+    }
+
+    /// A move counts as called off once the log names the holder again, so that the next command finds all in order.
+    pub(crate) fn outcome(&self, agreement: &Agreement<'_>, order: Option<u64>) -> Option<Outcome> {
+        let holding = agreement.holding(&self.endpoint);
+        if holding.agreed && holding.serving == [self.to].into() {
+            return Some(Outcome::Moved);
+        }
+        let plan = agreement.state()?.plans.get(&self.endpoint)?;
+        let (holder, order) = (plan.seats.first()?.node, order.unwrap_or(plan.origin()));
+        let why = agreement.recent_report_of(holder)?.called_off(&self.endpoint, order)?;
+        Some(Outcome::CalledOff(terminal_safe(why)))
+    }
+
+    pub(crate) fn called_off(&self, why: &str) -> Failure {
+        let endpoint = &self.endpoint;
+        Failure::Failed(format!(
+            "the move of {endpoint} was called off, so that no data is lost: {why}. It stays where it was. {}",
+            self.advice()
+        ))
+    }
+
+    fn refused(&self, why: &str) -> Failure {
+        let endpoint = &self.endpoint;
+        Failure::Failed(format!(
+            "a move of {endpoint} could lose data: {why}. Nothing was changed. {}",
+            self.advice()
+        ))
+    }
+
+    fn advice(&self) -> String {
+        format!("`stead move {} --to SERVER --force` moves it without the last changes", self.endpoint)
+    }
+
+    fn obstacle(&self, agreement: &Agreement<'_>) -> Option<String> {
+        let state = agreement.state()?;
+        let holder = agreement.holding(&self.endpoint).holder?;
+        let (from, to) = (agreement.recent_report_of(holder)?, agreement.recent_report_of(self.to)?);
+        for (name, spec) in &state.site.files {
+            let is_copied = state.files_servers(name).contains(&self.to)
+                && state.files_sources(name, self.to).contains(&holder);
+            if !is_copied || spec.writer().is_some_and(|writer| *writer != self.endpoint) {
+                continue;
+            }
+            let [sent, taken] = [from, to].map(|report| report.files.get(name).cloned().unwrap_or_default());
+            let obstacle = if sent.is_held && spec.writer().is_some() {
+                Obstacle::Held
+            } else if sent.has_no_copy() {
+                Obstacle::CannotRead
+            } else if taken.waiting == 0 && taken.behind_ms.contains_key(&holder) {
+                continue;
+            } else if taken.problem.is_some() {
+                Obstacle::CannotTake
+            } else {
+                Obstacle::Slow
+            };
+            return Some(obstacle.explain(name, &state.name_of(self.to)));
+        }
+        None
+    }
+}
+
+/// Moves the site's files off a server. A drain alone cannot be called off.
+pub(crate) async fn move_files_off(session: &Session, node: NodeId) -> Result<(), Failure> {
+    let all = Move::all_from(&Agreement::of(&session.ask().await), node)?;
+    for planned in all {
+        planned.carry_out(session).await?;
+    }
+    Ok(())
+}
