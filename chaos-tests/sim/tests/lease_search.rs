@@ -35,6 +35,12 @@ fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
 }
 
 #[test]
+fn a_holder_without_a_vote_reaches_the_newest_plan_although_another_node_has_asked_above_it() {
+    let ran = world::run(11_204_019_470_056_427_367, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+    assert!(ran.violation.is_none(), "{:?}", ran.violation);
+}
+
+#[test]
 fn two_voter_mode_without_its_rule_makes_two_holders() {
     two_holders_without(Rule::P1);
 }

@@ -7,7 +7,7 @@ use super::record::Held;
 use super::request::{LeaseRequest, Prolongation};
 use super::{Lease, Message, Output, Verdict, View};
 use crate::id::NodeId;
-use crate::plan::Epoch;
+use crate::plan::{Epoch, Plan};
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::IpAddr;
@@ -109,7 +109,7 @@ impl Lease {
         else {
             return;
         };
-        let epoch = repeated.unwrap_or(plan.epoch(0));
+        let Some(epoch) = repeated.or_else(|| next_epoch_of_first(plan, self.voter.floor())) else { return };
         let newer = epoch > held_lease.request.epoch && epoch.plan > held_lease.request.epoch.plan;
         let unused = self.voter.floor().is_none_or(|floor| epoch > floor);
         if newer && unused && plan.successor_of(epoch).is_some_and(|successor| successor.node == view.me) {
@@ -187,6 +187,17 @@ impl Lease {
             self.release_retry = None;
         }
     }
+}
+
+/// The lowest epoch of the plan's intended holder above `floor`. A holder without a vote is not bound to itself, so it may have
+/// agreed to another node's epoch of this plan before it could use its own first one.
+fn next_epoch_of_first(plan: &Plan, floor: Option<Epoch>) -> Option<Epoch> {
+    let first_unused = match floor {
+        Some(floor) if floor.plan == plan.index => floor.rank.checked_add(1)?,
+        Some(_) | None => 0,
+    };
+    let rank = plan.rank_from(plan.successor(0)?.node, first_unused)?;
+    Some(plan.epoch(rank))
 }
 
 /// The recipients of lease messages: the voters, the nodes in the plan, and `also`, except this node.
