@@ -359,7 +359,7 @@ fn the_gate_outlives_its_agent() {
             wait_for("the gate to open", || resolves(bench, VIP4.into()));
             let sender = Sender::start(VIP4.into(), Duration::from_micros(20));
             let kill =
-                Command::new("kill").args([format!("-{signal}"), agent.id().to_string()]).status().unwrap();
+                Command::new("sh").args(["-c", &format!("kill -{signal} {}", agent.id())]).status().unwrap();
             assert!(kill.success());
             let gone = now();
             wait_until(expiry.after(Span::from_ms(200)));

@@ -2,6 +2,7 @@
 //! supervision and removal on a fresh Debian.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -44,9 +45,7 @@ fn the_systemd_unit_is_valid_and_sandboxed() {
 
 #[test]
 fn all_package_assets_exist() {
-    let told = run("cargo", &["metadata", "--format-version", "1", "--no-deps", "--offline"]);
-    let metadata: Value = serde_json::from_slice(&told.stdout).unwrap_or_else(|_| panic!("{}", said(&told)));
-    let packages = metadata["packages"].as_array().unwrap();
+    let packages = workspace_members();
     let deb = &packages.iter().find(|package| package["name"] == "stead").unwrap()["metadata"]["deb"];
     let built = fs::read_to_string(root().join("deploy/package/build")).unwrap();
     for asset in deb["assets"].as_array().unwrap() {
@@ -75,12 +74,46 @@ fn scripts_are_understood_by_their_shells() {
     }
 }
 
-/// Only `.ci/release` compiles it.
+/// Only `.ci/release` compiles it. `cargo tree` would need the crates for macOS, which no build on Linux fetches.
 #[test]
 fn the_client_for_macos_has_none_of_the_agents_crates() {
-    let tree = "tree --offline --package stead --target aarch64-apple-darwin --edges normal --prefix none";
-    let tree = said(&run("cargo", &Vec::from_iter(tree.split(' '))));
-    let has = |name: &str| tree.lines().any(|line| line.split(' ').next() == Some(name));
-    assert!(has("quinn"), "{tree}");
-    assert_eq!(["aya", "rtnetlink", "openraft", "sled"].map(has), [false; 4]);
+    let members = workspace_members();
+    let lock = fs::read_to_string(root().join("Cargo.lock")).unwrap();
+    let (mut reached, mut waiting) = (BTreeSet::new(), vec!["stead"]);
+    while let Some(name) = waiting.pop() {
+        if !reached.insert(name) {
+            continue;
+        }
+        match members.iter().find(|member| member["name"] == name) {
+            Some(member) => waiting.extend(dependencies_beyond_linux(member)),
+            None => waiting.extend(locked_dependencies(&lock, name)),
+        }
+    }
+    assert!(reached.contains("quinn-udp"), "{reached:?}");
+    assert_eq!(["aya", "rtnetlink", "openraft", "sled"].map(|name| reached.contains(name)), [false; 4]);
+}
+
+/// It reads only the manifests of the workspace, and so needs no crate.
+fn workspace_members() -> Vec<Value> {
+    let told = run(env!("CARGO"), &["metadata", "--format-version", "1", "--no-deps", "--offline"]);
+    let metadata: Value = serde_json::from_slice(&told.stdout).unwrap_or_else(|_| panic!("{}", said(&told)));
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+fn dependencies_beyond_linux(member: &Value) -> Vec<&str> {
+    let mut names = Vec::new();
+    for dependency in member["dependencies"].as_array().unwrap() {
+        if dependency["kind"].is_null() && dependency["target"] != r#"cfg(target_os = "linux")"# {
+            names.push(dependency["name"].as_str().unwrap());
+        }
+    }
+    names
+}
+
+/// Those for all systems. Each has a line of its own, on which a version may follow the name.
+fn locked_dependencies<'a>(lock: &'a str, name: &str) -> Vec<&'a str> {
+    let first_line = format!("name = \"{name}\"\n");
+    let packages = lock.split("[[package]]\n").filter(|package| package.starts_with(&first_line));
+    let entries = packages.flat_map(str::lines).filter_map(|line| line.strip_prefix(" \""));
+    entries.map(|entry| entry.split([' ', '"']).next().unwrap()).collect()
 }

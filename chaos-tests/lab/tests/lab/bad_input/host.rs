@@ -136,7 +136,7 @@ fn ip(scene: &TestMesh, arguments: &[&str]) {
     assert!(here.spawn(command).unwrap().wait().unwrap().success(), "ip {arguments:?}");
 }
 
-#[needs(root)]
+#[needs(root, "ip")]
 #[test]
 fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves_when_started_again() {
     let mut scene = three();
