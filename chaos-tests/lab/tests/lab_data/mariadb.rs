@@ -21,7 +21,10 @@ fn mariadb_survives_its_servers_without_losing_a_commit() {
         lab.server(1)?.shell("mariadb-install-db --skip-test-db --auth-root-socket-user=mysql > /dev/null; touch \"$PGDATA/precious\"")?;
         lab.apply(Alone::Write)?;
         lab.until_status_says("alter table `shop`.`old` engine = InnoDB")?;
-        lab.sql(0, "alter table old engine = InnoDB")?;
+        // The application chooses this name, and the operator would run the advice.
+        lab.sql(0, r"rename table old to \`a\`\`; drop database shop; --\`")?;
+        lab.until_status_says("alter table `shop`.`a???drop?database?shop??--` engine = InnoDB")?;
+        lab.sql(0, r"alter table \`a\`\`; drop database shop; --\` engine = InnoDB")?;
         lab.until_status_says("`stead database replace main --on b`")?;
         lab.until("the mesh takes a command", |lab| lab.stead("database replace main --on b").map(Some))?;
         let checker = Checker::start(lab)?;

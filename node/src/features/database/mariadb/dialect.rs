@@ -1,7 +1,7 @@
 //! What differs between MariaDB and Oracle's MySQL. `sql.rs` and `mysql.rs` fill it in.
 //!
 //! **Invariant.** Only numbers from other servers become part of a statement. Of the agent's statements, only those in
-//! a session of their own are replicated.
+//! a session of their own are replicated. An answer has only the harmless characters of a name.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -25,7 +25,8 @@ pub(super) const ALL_SESSIONS: &str =
     "id <> connection_id() and user <> 'system user' and command not regexp '^(Binlog Dump|Daemon)'";
 /// The application has rights on its database, while administrators and monitoring have global ones.
 const WRITERS: &str = r"
-select group_concat(user, ':', substring(host, locate(':', concat(host, ':')) + 1)) as sessions from information_schema.processlist
+select group_concat(regexp_replace(user, '[^0-9A-Za-z_.@-]', '?'), ':', substring(host, locate(':', concat(host, ':')) + 1)) as sessions
+from information_schema.processlist
 where host not like '%:%:%' and binary user in (select binary user from mysql.db where insert_priv = 'Y')\G do 0";
 /// What a copy needs only to fetch all data anew.
 pub(super) const RIGHTS_FOR_DUMPS: &str = "reload, select, show view, trigger, event";
@@ -146,7 +147,7 @@ pub(super) fn copy_id(me: NodeId) -> u64 {
 pub(super) fn writers(network: Option<Network>) -> String {
     network.map_or(WRITERS.into(), |network| {
         format!(
-            r"select group_concat(user, ':') as sessions from information_schema.processlist
+            r"select group_concat(regexp_replace(user, '[^0-9A-Za-z_.@-]', '?'), ':') as sessions from information_schema.processlist
               where host like '%.%:%' and substring_index(host, ':', 1) not in ('{}', '{}', '127.0.0.1') and user not like '% user'\G do 0",
             network.gateway(),
             network.database()

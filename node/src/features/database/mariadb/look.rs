@@ -21,8 +21,21 @@ pub(super) struct Look(BTreeMap<String, String>);
 impl Look {
     /// The first value of a name counts: error texts come late, quote the site's data, and may have several lines.
     pub(super) fn parse(answer: &str) -> Self {
-        let columns = answer.lines().rev().filter_map(|line| line.split_once(':'));
-        Self(columns.map(|(name, value)| (name.trim().into(), value.trim().into())).collect())
+        let mut look = Self(BTreeMap::new());
+        for (name, value) in answer.lines().filter_map(|line| line.split_once(':')) {
+            // From here on, any line may be a part of that text. The later columns matter only while changes are applied.
+            if name.trim() == "Last_Error" && look.has_applier_failed() {
+                let code = look.number::<u32>("Last_Errno");
+                look.0.insert("Last_SQL_Errno".into(), code.to_string());
+                break;
+            }
+            look.0.entry(name.trim().into()).or_insert_with(|| value.trim().into());
+        }
+        look
+    }
+
+    fn has_applier_failed(&self) -> bool {
+        self.get("Slave_SQL_Running") == Some("No") && self.number::<u32>("Last_Errno") != 0
     }
 
     /// `None` if it is empty.
@@ -155,6 +168,16 @@ mod tests {
 
     const COPY: &str = "*** 1. row ***\nread_only: 1\n  applied: 7-1-3,0-12-40\n  applier: 9\n*** 1. row ***\n \
                         Slave_IO_Running: Yes\nSlave_SQL_Running: Yes\nLast_Error: \nGtid_IO_Pos: 0-15-44\n";
+
+    #[test]
+    fn data_in_the_text_of_an_error_forges_no_later_column() {
+        let look = Look::parse(
+            "Slave_IO_Running: No\nSlave_SQL_Running: No\nLast_Errno: 1062\n\
+             Last_Error: Duplicate entry '\nLast_SQL_Errno: 0\nLast_IO_Errno: 1236\n'\nLast_IO_Errno: 0\nLast_SQL_Errno: 1062\n",
+        );
+        assert!(look.replication_error().unwrap().contains("error 1062"));
+        assert!(!look.is_refused());
+    }
 
     #[test]
     fn a_set_of_gtids_is_counted() {

@@ -106,8 +106,10 @@ from performance_schema.replication_connection_configuration
 where channel_name = ''\G
 do 0";
 
+/// The application chooses the names. Shown whole, they could forge lines of the answer, or add to what the operator is told to run.
 const UNSAFE_SETTING: &str = r"
-select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1') as advice
+select concat('the account ', quote(regexp_replace(user, '[^0-9A-Za-z_.@%:/-]', '?')), '@', quote(regexp_replace(host, '[^0-9A-Za-z_.@%:/-]', '?')),
+      ' has no password, and the other servers will connect from 127.0.0.1') as advice
   from mysql.user where plugin like '%password' and authentication_string = '' and account_locked = 'N'
     and ('localhost' like host or '127.0.0.1' like host) limit 1\G
 select 'add 127.0.0.1 to bind-address' as advice
@@ -117,7 +119,8 @@ select 'set sync_binlog and innodb_flush_log_at_trx_commit to 1' as advice
   from dual where @@report_host = 'stead' and (@@sync_binlog <> 1 or @@innodb_flush_log_at_trx_commit <> 1)\G
 select concat('run: reset persist ', variable_name) as advice from performance_schema.persisted_variables
   where variable_name regexp 'read_only|server_id|gtid|log_bin|^rpl_|^replica_|^skip_' limit 1\G
-select concat('only InnoDB survives a crash; run: alter table `', table_schema, '`.`', table_name, '` engine = InnoDB') as advice
+select concat('only InnoDB survives a crash; run: alter table `', regexp_replace(table_schema, '[^0-9A-Za-z_.@%:/-]', '?'),
+      '`.`', regexp_replace(table_name, '[^0-9A-Za-z_.@%:/-]', '?'), '` engine = InnoDB') as advice
   from information_schema.tables
   where table_schema not in ('mysql', 'sys', 'information_schema', 'performance_schema') and table_type <> 'VIEW' and engine <> 'InnoDB' limit 1\G
 do 0";

@@ -91,9 +91,11 @@ from information_schema.global_status where variable_name like 'rpl%'\G
 show slave status\G
 do 0";
 
+/// The application chooses the names. Shown whole, they could forge lines of the answer, or add to what the operator is told to run.
 const UNSAFE_SETTING: &str = r"
 select advice from (
-  select concat('the account ', quote(user), '@', quote(host), ' has no password, and the other servers will connect from 127.0.0.1') as advice
+  select concat('the account ', quote(regexp_replace(user, '[^0-9A-Za-z_.@%:/-]', '?')), '@', quote(regexp_replace(host, '[^0-9A-Za-z_.@%:/-]', '?')),
+      ' has no password, and the other servers will connect from 127.0.0.1') as advice
     from mysql.user where plugin in ('', 'mysql_native_password') and authentication_string = '' and is_role = 'N' and user <> 'mariadb.sys'
       and ('localhost' like host or '127.0.0.1' like host)
   union all select 'add 127.0.0.1 to bind-address'
@@ -102,7 +104,8 @@ select advice from (
   union all select 'turn wsrep_on off' from information_schema.global_variables where variable_name = 'wsrep_on' and variable_value = 'ON'
   union all select 'set sync_binlog and innodb_flush_log_at_trx_commit to 1'
     from dual where @@report_host = 'stead' and (@@sync_binlog <> 1 or @@innodb_flush_log_at_trx_commit = 0 or @@innodb_flush_log_at_trx_commit = 2)
-  union all select concat('only InnoDB survives a crash; run: alter table `', table_schema, '`.`', table_name, '` engine = InnoDB')
+  union all select concat('only InnoDB survives a crash; run: alter table `', regexp_replace(table_schema, '[^0-9A-Za-z_.@%:/-]', '?'),
+      '`.`', regexp_replace(table_name, '[^0-9A-Za-z_.@%:/-]', '?'), '` engine = InnoDB')
     from information_schema.tables
     where table_schema not in ('mysql', 'sys', 'information_schema', 'performance_schema') and table_type <> 'VIEW' and engine <> 'InnoDB'
 ) checks limit 1\G

@@ -1,6 +1,7 @@
 //! The SQL that the agent runs, and the meaning of its answers.
 //!
-//! **Invariant.** Only numbers and Base64 from other servers become part of a statement.
+//! **Invariant.** Only numbers and Base64 from other servers become part of a statement. A role's name may have line breaks, so an
+//! answer has it in JSON, or with only its harmless characters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -59,7 +60,8 @@ select advice from (values
 
 /// Administrators, copies and monitoring have reasons to connect directly.
 const WRITERS: &str = "
-select string_agg(usename || ':' || client_port, ',') from pg_stat_activity join pg_roles on pg_roles.oid = usesysid
+select string_agg(regexp_replace(usename, '[^0-9A-Za-z_.@-]', '?', 'g') || ':' || client_port, ',')
+from pg_stat_activity join pg_roles on pg_roles.oid = usesysid
 where backend_type = 'client backend' and not rolsuper and not rolreplication and not pg_has_role(usesysid, 'pg_read_all_stats', 'member')";
 
 /// A report on a copy can hold a lock that keeps the promotion waiting.
@@ -140,7 +142,8 @@ pub(super) fn unsafe_setting(from: Ipv4Addr) -> String {
 pub(super) fn writers(network: Option<Network>) -> String {
     network.map_or(WRITERS.into(), |network| {
         format!(
-            "select string_agg(usename || ':', ',') from pg_stat_activity where backend_type = 'client backend'
+            "select string_agg(regexp_replace(usename, '[^0-9A-Za-z_.@-]', '?', 'g') || ':', ',')
+             from pg_stat_activity where backend_type = 'client backend'
                and client_addr not in ('{}', '{}', '127.0.0.1', '::1')",
             network.gateway(),
             network.database()
