@@ -132,11 +132,13 @@ async fn answer(listener: TcpListener, status: watch::Receiver<u16>, asked: Arc<
     }
 }
 
-/// A web server process. Logs its PID and start time, then opens its port after the given delay.
+/// A web server process. Logs its PID and start time, then opens its port after the given delay. It uses only what
+/// Debian's `perl-base` has.
 const WEB_SERVER: &str = r#"
-use IO::Socket::INET; use Time::HiRes "time"; $| = 1;
+use IO::Socket::INET; $| = 1;
 my ($port, $log, $at, $after) = @ARGV;
-open(my $f, ">>", $log); printf $f "%d %.3f\n", $$, time; close $f;
+open(my $uptime, "<", "/proc/uptime"); my ($now) = split " ", <$uptime>;
+open(my $f, ">>", $log); print $f "$$ $now\n"; close $f;
 select undef, undef, undef, $after;
 my $s = IO::Socket::INET->new(LocalAddr => $at, LocalPort => $port, Listen => 50, ReuseAddr => 1) or die $!;
 print "listening\n";
@@ -305,6 +307,22 @@ async fn an_application_that_starts_slowly_is_started_once() {
     // A service that has been healthy gets no start grace period.
     let (pid, _) = web.starts()[0];
     kill_process(pid, Signal::STOP).unwrap();
+    until_true("a second start", || web.starts().len() == 2).await;
+    services.shutdown(Children::Stop).await;
+}
+
+#[tokio::test]
+async fn an_application_that_starts_slowly_after_its_restart_command_has_ended_is_started_once() {
+    let web = WebServer::new().await;
+    let (port, log) = (web.port.to_string(), web.log());
+    let in_background = ["/bin/sh", "-c", r#""$@" &"#, "sh"];
+    let server = ["/usr/bin/perl", "-e", WEB_SERVER, &port, &log, "127.0.0.1", "3"];
+    let service = with_restart(http("web", web.port), &[&in_background[..], &server].concat());
+    let (services, mut events) = run(vec![service]).await;
+    until(&mut events, "web", "healthy").await;
+    assert_eq!(web.starts().len(), 1, "the back-off is 0.2 s");
+    // Once it has been healthy, its start is over.
+    kill_process(web.starts()[0].0, Signal::KILL).unwrap();
     until_true("a second start", || web.starts().len() == 2).await;
     services.shutdown(Children::Stop).await;
 }

@@ -3,12 +3,10 @@
 use std::path::Path;
 
 use stead_proto::lease::{Boot, BootId};
-use stead_proto::time::{Instant, Span};
+use stead_proto::time::Instant;
 
 use super::error::AgentError;
-
-/// `USER_HZ` is 100 on every Linux that stead runs on.
-const TICK: Span = Span::from_ms(10);
+use crate::base::process::start_of;
 
 /// A container has a boot ID of its own, but the clock of its host. So a boot begins with the first process.
 pub(super) fn read() -> Result<Boot, AgentError> {
@@ -29,24 +27,4 @@ fn boot_id() -> Result<BootId, AgentError> {
         ),
     })?;
     Ok(BootId(number.to_be_bytes()))
-}
-
-/// Field 22 of proc_pid_stat(5), rounded up. The second field is the program's name, which may contain anything.
-fn start_of(stat: &str) -> Option<Instant> {
-    let ticks: u64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    Some(Instant::ZERO.after(TICK.times(ticks).plus(TICK)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::clock;
-
-    #[test]
-    fn the_start_of_a_process_is_on_the_clock_of_the_leases() {
-        let before = clock::now();
-        let stat = std::process::Command::new("cat").arg("/proc/self/stat").output().unwrap().stdout;
-        let start = start_of(&String::from_utf8(stat).unwrap()).unwrap();
-        assert!(before <= start && start <= clock::now().after(TICK), "{before:?} {start:?}");
-    }
 }

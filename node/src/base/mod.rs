@@ -8,6 +8,8 @@ pub(crate) mod http_request;
 pub mod identity;
 #[cfg(target_os = "linux")]
 pub(crate) mod no_follow;
+#[cfg(target_os = "linux")]
+pub(crate) mod process;
 pub mod program;
 pub mod random;
 pub mod replace;

@@ -22,7 +22,8 @@ mod process;
 mod restart;
 mod runner;
 pub(crate) mod start_failure;
-mod systemd;
+pub(crate) mod starting;
+pub(crate) mod systemd;
 pub(crate) mod tls;
 mod visitors;
 

@@ -1,11 +1,12 @@
 //! Runs a service's restart command, and supervises it if it stays in the foreground. Any start since the
-//! service was last healthy gets [`START_MAX`] to become ready, because another restart would only delay it.
+//! service was last healthy gets minutes to become ready, because another restart would only delay it.
 //!
 //! **Invariant.** At most one command runs. Before the next starts, the previous process group gets SIGTERM
 //! and, [`GRACE`](super::process::GRACE) later, SIGKILL. If a command exits by itself its children are left
 //! running: they may be daemons.
 
 use super::process::start_service;
+use super::starting::is_starting;
 use super::{Children, systemd};
 use crate::base::program::{GRACE, Program};
 use crate::log_events;
@@ -16,8 +17,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-/// The time allowed for a start; the same as systemd's `DefaultTimeoutStartSec`.
-const START_MAX: Duration = Duration::from_secs(90);
+/// The time for a start that a command such as `docker restart` has only ordered. It is shorter than for others, because the agent
+/// does not see whether that service has ended again.
+const UNSEEN_START_MAX: Duration = Duration::from_secs(180);
 
 /// A handle to a service's restart task. Dropping it leaves the command running.
 #[derive(Debug)]
@@ -45,12 +47,14 @@ struct RestartTask {
     service: Name,
     /// The running command and its start time.
     group: Option<(Program, Instant)>,
+    /// The start time of the last command, if that has ended with success.
+    ordered_at: Option<Instant>,
 }
 
 impl Restarter {
     pub(super) fn start(service: Name) -> Self {
         let (controls, receiver) = mpsc::channel(1);
-        let state = RestartTask { service, group: None };
+        let state = RestartTask { service, group: None, ordered_at: None };
         Self { controls, task: tokio::spawn(state.run(receiver)) }
     }
 
@@ -84,20 +88,12 @@ impl RestartTask {
 
     async fn restart(&mut self, request: &RestartRequest) {
         let RestartRequest { how, attempt, healthy_at } = request;
-        let since_healthy = healthy_at.map(|at| at.elapsed());
-        let time_since_start = match how {
-            RestartHow::Unit(unit) => systemd::time_since_start(unit).await,
-            RestartHow::Command(_) => self.group.as_ref().map(|(_, since)| since.elapsed()),
-        };
-        if time_since_start.is_some_and(|age| age < START_MAX && since_healthy.is_none_or(|well| age < well))
-        {
-            tracing::debug!(
-                service = %self.service, starts_since = ?time_since_start,
-                "the service is still starting: not restarting it"
-            );
+        if self.is_still_starting(how, *healthy_at).await {
+            tracing::debug!(service = %self.service, "the service is still starting: not restarting it");
             return;
         }
         self.stop().await;
+        self.ordered_at = None;
         let command = command(how);
         match start_service(&command, &self.service) {
             Ok(group) => {
@@ -116,6 +112,23 @@ impl RestartTask {
         }
     }
 
+    async fn is_still_starting(&self, how: &RestartHow, healthy_at: Option<Instant>) -> bool {
+        let age = match (how, &self.group) {
+            (RestartHow::Unit(unit), _) => match systemd::time_since_start(unit).await {
+                Ok(age) => age,
+                Err(error) => {
+                    tracing::warn!(service = %self.service, %error, "cannot tell whether the service is starting: not restarting it");
+                    return true;
+                }
+            },
+            (RestartHow::Command(_), Some((_, since))) => Some(since.elapsed()),
+            (RestartHow::Command(_), None) => {
+                self.ordered_at.map(|at| at.elapsed()).filter(|age| *age < UNSEEN_START_MAX)
+            }
+        };
+        age.is_some_and(|age| is_starting(age, healthy_at))
+    }
+
     async fn stop(&mut self) {
         if let Some((group, _)) = self.group.take() {
             group.stop().await;
@@ -123,10 +136,11 @@ impl RestartTask {
     }
 
     async fn reap(&mut self) {
-        let Some((mut group, _)) = self.group.take() else { return };
+        let Some((mut group, since)) = self.group.take() else { return };
         match group.wait().await {
             Ok(status) if status.success() => {
-                tracing::debug!(service = %self.service, "the restart command finished")
+                self.ordered_at = Some(since);
+                tracing::debug!(service = %self.service, "the restart command finished");
             }
             Ok(status) => tracing::warn!(service = %self.service, %status, "the restart command failed"),
             Err(error) => {

@@ -7,17 +7,25 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::process::Command;
 
 /// systemd answers within milliseconds unless it is busy.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long a unit has been starting or running. `None` if it is neither, or the state is unknown.
-pub(super) async fn time_since_start(unit: &str) -> Option<Duration> {
+/// How long a unit has been starting or running. `None` if it is neither, or if there is no systemd.
+///
+/// # Errors
+/// If systemd does not answer in time. On so busy a server, the unit may well be starting.
+pub(crate) async fn time_since_start(unit: &str) -> Result<Option<Duration>, program::Error> {
     const PROPERTIES: &str = "--property=ActiveState,SubState,StateChangeTimestampMonotonic";
     let mut command = Command::new("systemctl");
     command.args(["show", PROPERTIES, "--", unit]);
-    let shown = program::run(&mut command, "", ANSWER_WITHIN).await.ok()?;
-    let now = clock_gettime(ClockId::Monotonic);
-    let now = Duration::new(now.tv_sec.try_into().ok()?, now.tv_nsec.try_into().ok()?);
-    read(&shown.stdout, now)
+    match program::run(&mut command, "", ANSWER_WITHIN).await {
+        Ok(shown) => {
+            let now =
+                clock_gettime(ClockId::Monotonic).try_into().expect("the time since boot is not negative");
+            Ok(read(&shown.stdout, now))
+        }
+        Err(error @ program::Error::Timeout { .. }) => Err(error),
+        Err(program::Error::Start { .. } | program::Error::Wait(_)) => Ok(None),
+    }
 }
 
 fn read(shown: &str, now: Duration) -> Option<Duration> {

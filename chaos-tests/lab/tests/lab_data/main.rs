@@ -7,3 +7,4 @@ mod backups;
 mod databases;
 mod files;
 mod mariadb;
+mod slow_starts;

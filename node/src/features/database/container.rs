@@ -8,14 +8,14 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use rustix::process::Pid;
 use serde::Deserialize;
 use stead_proto::features::database::bridge::{Bridged, DIRECTORIES, MOUNTED_AT, Product};
 use stead_proto::features::database::spec::Installation;
 use tokio::process::Command;
 
-use super::disk::until;
 use super::error::Error;
-use super::program::{QUICK, print};
+use super::program::print;
 
 /// Those that the callers of [`Container::command`] may set. The others among them are removed.
 const VARIABLES: &str = "DATA SIDE TEXT ROLE KEEP PGHOST PGPORT PGDATABASE PGAPPNAME PGOPTIONS PGUSER LC_ALL \
@@ -155,11 +155,11 @@ impl Container {
         command
     }
 
-    /// Returns once the database's process is there.
-    pub(super) async fn start(&self, is_running: impl Fn() -> bool) -> Result<(), Error> {
-        self.control(&["start"]).await?;
-        let ended = || Error::Refused(format!("it does not run. See `docker logs {}`", self.name));
-        until(QUICK, is_running).await.then_some(()).ok_or_else(ended)
+    /// `None` if the container does not run.
+    pub(super) async fn first_process(&self) -> Result<Option<Pid>, Error> {
+        let arguments = ["container", "inspect", "--format={{.State.Pid}}", &self.name];
+        let number: i32 = serde_json::from_str(&print(Command::new("docker").args(arguments)).await?)?;
+        Ok(Pid::from_raw(number.max(0)))
     }
 
     /// Runs a subcommand of `docker` for this container.

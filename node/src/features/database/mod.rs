@@ -24,6 +24,7 @@ mod program;
 pub mod relay;
 mod session;
 pub(crate) mod shutdown;
+mod startup;
 
 pub(crate) use directories::DataDirectories;
 pub(crate) use engine::{dump_command, survey};

@@ -1,5 +1,6 @@
 //! PostgreSQL in Docker. Each server runs its own Docker, with an image that is made of this machine's programs and
-//! laid out like the official one. `STEAD_TEST_ENTRYPOINT` may name that image's start script.
+//! laid out like the official one. `STEAD_TEST_ENTRYPOINT` may name that image's start script. Otherwise the container first runs
+//! `/run/database/before-start`, if a test has made that.
 
 use stead_proto::features::database::spec::Installation;
 
@@ -28,7 +29,7 @@ chown postgres: run/postgresql var/lib/postgresql/data
 chmod -R a+rX usr
 chmod 1777 tmp
 printf '#!/bin/sh\nshift\nexec setpriv --reuid postgres --regid postgres --clear-groups "$@"\n' > usr/local/bin/gosu
-printf '#!/bin/sh\nexec gosu postgres "$@"\n' > start
+printf '%s\n' '#!/bin/sh' '[ ! -e "$PGDATA/../before-start" ] || sh "$PGDATA/../before-start"' 'exec gosu postgres "$@"' > start
 [ -z "$ENTRYPOINT" ] || cp "$ENTRYPOINT" start
 chmod 755 start usr/local/bin/gosu
 tar --create . | docker import --change "ENV PATH=/usr/local/bin:/usr/bin:$PROGRAMS" --change 'ENTRYPOINT ["/start"]' \

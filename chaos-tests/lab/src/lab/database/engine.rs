@@ -57,7 +57,8 @@ psql -c "create role shop login password 'secret'; create table entries (client 
     connect: |programs| Session::open(client(&format!("{programs}/psql"), [APPLICATION])).ok(),
 };
 
-/// Each server has its own `/etc/mysql`, and a `systemctl` for this one unit, whose jobs outlive their caller.
+/// Each server has its own `/etc/mysql`, and a `systemctl` for this one unit, whose jobs outlive their caller. The script
+/// `/run/log/before-start` is its `ExecStartPre`.
 const BOOT_MYSQLD: &str = r#"
 chmod 755 /run
 mkdir -p /run/mysqld /run/bin "$NODE/log" /run/log
@@ -73,9 +74,15 @@ mount --bind "$NODE/log" /run/log
 mount --bind "$NODE/etc" /etc/mysql
 printf '%s\n' '#!/bin/sh' KIND=$KIND > /run/bin/systemctl
 cat >> /run/bin/systemctl << 'END'
+if [ "$1" = show ]; then
+    flock -n /run/mysqld true || printf '%s\n' ActiveState=activating SubState=start "StateChangeTimestampMonotonic=$(cat /run/mysqld/job-began)"
+    exit 0
+fi
 [ -n "$JOB" ] || JOB=1 exec setsid --fork --wait flock --close /run/mysqld "$0" "$@" > /dev/null 2>&1
+echo "$(cut -d ' ' -f 1 /proc/uptime | tr -d .)0000" > /run/mysqld/job-began.new && mv -f /run/mysqld/job-began.new /run/mysqld/job-began
 pid=$(cat /run/mysqld/mysqld.pid) && kill "$pid" && while [ -e "/proc/$pid/cwd" ]; do sleep 0.05; done
 [ "$1" != stop ] || exit 0
+[ ! -e /run/log/before-start ] || sh /run/log/before-start
 /usr/sbin/${KIND}d --user=mysql &
 until mysqladmin ping; do kill -0 $! || exit 1; sleep 0.05; done
 END

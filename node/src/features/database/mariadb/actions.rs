@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use stead_proto::features::database::relay::{address_for_copies, address_of_sessions, role_of};
 use stead_proto::features::database::spec::Engine;
 use stead_proto::features::database::{Action, Awaited, Position, Record};
@@ -98,20 +98,39 @@ impl MariaDb {
         self.query(&(dropped + "do 0"), QUICK).await.map(drop)
     }
 
-    /// Also restarts a server that runs.
     async fn start(&mut self) -> Result<(), Error> {
         self.write_settings().await?;
+        // Somebody else may have started it since the keeper has looked.
+        if self.startup.is_under_way(self.directory.supervisor()).await? || self.pid().is_some() {
+            return Ok(());
+        }
+        self.order_start(None).await
+    }
+
+    /// For a server that answers.
+    async fn restart(&mut self) -> Result<(), Error> {
+        self.write_settings().await?;
         let before = self.pid();
-        self.session = None;
         if let Some(pid) = before {
             self.directory.processes().stop(pid, Signal::TERM).await;
         }
-        if let Some(container) = &self.directory.container {
-            container.control(&["stop", "-t", "1"]).await?;
-            return container.start(|| self.pid().is_some()).await;
+        self.order_start(before).await
+    }
+
+    /// `before` is the server's earlier process, which may still be ending.
+    async fn order_start(&mut self, before: Option<Pid>) -> Result<(), Error> {
+        self.session = None;
+        let directory = &self.directory;
+        let has_server = || directory.pid().is_some_and(|pid| Some(pid) != before);
+        if let Some(container) = &directory.container {
+            return self.startup.start_container(container, has_server).await;
         }
         let started = program::systemctl("restart", self.dialect.unit).await;
-        if self.pid().is_some_and(|pid| Some(pid) != before) { Ok(()) } else { started }
+        if has_server() || self.startup.is_under_way(directory.supervisor()).await? {
+            Ok(())
+        } else {
+            started
+        }
     }
 
     /// A read-only server follows the next primary without a restart. The commit brings the copy up to date.
@@ -156,7 +175,7 @@ impl MariaDb {
     async fn configure(&mut self) -> Result<(), Error> {
         let look = self.look().await?;
         if !look.has_settings() || !look.is_read_only() {
-            return self.start().await;
+            return self.restart().await;
         }
         self.directory.make_side()?;
         if let Some(last) = self.last_own_entry(&look)

@@ -23,6 +23,7 @@ use crate::features::database::container::{Container, make_directory};
 use crate::features::database::disk::{Processes, read_text, without_database};
 use crate::features::database::error::Error;
 use crate::features::database::program::{command_as, print};
+use crate::features::database::startup::Supervisor;
 
 /// Where a container has [`Directory::side`] while it makes a new copy.
 const INNER_SIDE: &str = "/stead-side";
@@ -85,6 +86,10 @@ impl Directory {
     /// [`Self::data`] as these commands see it.
     pub(super) fn inner_data(&self) -> &Path {
         self.container.as_ref().map_or(&self.data, |container| &container.data)
+    }
+
+    pub(super) fn supervisor(&self) -> Supervisor<'_> {
+        self.container.as_ref().map_or(Supervisor::Systemd(self.dialect.unit), Supervisor::Docker)
     }
 
     pub(super) fn pid(&self) -> Option<Pid> {

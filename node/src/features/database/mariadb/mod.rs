@@ -33,6 +33,7 @@ use super::error::Error;
 use super::password::Password;
 use super::program::{QUICK, print};
 use super::session::Session;
+use super::startup::Startup;
 use catch_up::CatchUp;
 use dialect::Dialect;
 use directory::Directory;
@@ -71,6 +72,7 @@ pub(super) struct MariaDb {
     /// The last entry of this server's own in its binary log, if those were found to change data.
     own_data: Option<Position>,
     bypass: Bypass,
+    startup: Startup,
     /// On a primary: what is known of its copy, and the number of confirmed commits at the last look.
     sender: (Sender, u64),
 }
@@ -110,6 +112,7 @@ impl MariaDb {
             diverged: None,
             own_data: None,
             bypass: Bypass::default(),
+            startup: Startup::default(),
             sender: (Sender { flushed: 0, replayed: 0 }, 0),
         })
     }
@@ -126,8 +129,15 @@ impl MariaDb {
         let (server, error) = match self.look().await {
             Ok(look) if self.lacks_room(&look) => (Server::Hung, Some("the disk is full".into())),
             Ok(look) => self.interpret(&look),
-            Err(Error::Stopped) => (Server::Stopped, None),
-            Err(Error::Timeout) => (Server::Hung, Some(format!("{} does not answer", self.dialect.name))),
+            Err(Error::Stopped) => {
+                let is_starting = self.startup.seems_under_way(self.directory.supervisor()).await;
+                (if is_starting { Server::Unavailable } else { Server::Stopped }, None)
+            }
+            Err(Error::Timeout) => {
+                let is_starting = self.pid().is_some_and(|pid| self.startup.is_process_starting(pid));
+                let server = if is_starting { Server::Unavailable } else { Server::Hung };
+                (server, Some(format!("{} does not answer", self.dialect.name)))
+            }
             Err(error) => (Server::Unavailable, advice(self.dialect, &error.to_string())),
         };
         let (data, error) = match block_in_place(|| self.directory.inspect()) {
@@ -155,6 +165,7 @@ impl MariaDb {
             Err(Error::Refused(_)) if had_session => self.query(self.dialect.look, self.patience).await?,
             other => other?,
         };
+        self.startup.note_answer();
         let look = Look::parse(&answer);
         self.address = self.session.as_ref().map(|(pid, _)| (*pid, look.number("port")));
         if self.unsafe_setting.as_ref().is_none_or(is_due) {

@@ -80,18 +80,23 @@ impl Postgres {
     }
 
     async fn start(&mut self) -> Result<(), Error> {
+        self.session = None;
+        self.run(scripts::START_READ_ONLY, "").await?;
+        // Somebody else may have started it since the keeper has looked.
+        if self.is_starting().await? {
+            return Ok(());
+        }
+        if let Some(container) = &self.directory.container {
+            return self.startup.start_container(container, || self.directory.postmaster().is_some()).await;
+        }
         // Sessions of a postmaster that was killed may still run.
         self.kill().await?;
-        self.run(scripts::START_READ_ONLY, "").await?;
-        if let Some(container) = &self.directory.container {
-            return container.start(|| self.directory.postmaster().is_some()).await;
-        }
         let started = match &self.unit {
             None => self.run(scripts::START, "").await,
             Some(unit) => program::systemctl("restart", unit).await,
         };
         // Debian's unit succeeds even if PostgreSQL does not start.
-        if self.directory.postmaster().is_some() {
+        if self.is_starting().await? {
             return Ok(());
         }
         match self.last_fatal_line() {
@@ -102,6 +107,11 @@ impl Postgres {
             None => started
                 .and(Err(Error::Refused("it ended at once. See its log in /var/log/postgresql".into()))),
         }
+    }
+
+    async fn is_starting(&mut self) -> Result<bool, Error> {
+        let is_under_way = self.startup.is_under_way(self.directory.supervisor(self.unit.as_deref())).await?;
+        Ok(is_under_way || self.directory.postmaster().is_some())
     }
 
     async fn stop(&mut self) -> Result<(), Error> {

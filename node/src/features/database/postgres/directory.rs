@@ -18,6 +18,7 @@ use crate::features::database::container::{Container, make_directory};
 use crate::features::database::disk::{Processes, read, read_text, without_database};
 use crate::features::database::error::Error;
 use crate::features::database::program::{command_as, print};
+use crate::features::database::startup::Supervisor;
 
 const PACKAGES: &str = "/usr/lib/postgresql";
 
@@ -180,6 +181,14 @@ impl Directory {
         };
         let known = ours(self.known.load(Ordering::Relaxed)).filter(has_number);
         known.or_else(|| self.processes().all().into_iter().find(has_number))
+    }
+
+    pub(super) fn supervisor<'a>(&'a self, unit: Option<&'a str>) -> Supervisor<'a> {
+        match (&self.container, unit) {
+            (Some(container), _) => Supervisor::Docker(container),
+            (None, Some(unit)) => Supervisor::Systemd(unit),
+            (None, None) => Supervisor::Nobody,
+        }
     }
 
     pub(super) fn processes(&self) -> Processes<'_> {

@@ -35,6 +35,7 @@ use super::error::Error;
 use super::password::Password;
 use super::program::print;
 use super::session::Session;
+use super::startup::Startup;
 use diagnosis::Login;
 pub(crate) use directory::programs_of;
 use directory::{Directory, Postmaster};
@@ -65,6 +66,7 @@ pub(super) struct Postgres {
     pause: Option<(Instant, String)>,
     login: Login,
     bypass: Bypass,
+    startup: Startup,
 }
 
 impl Postgres {
@@ -105,6 +107,7 @@ impl Postgres {
             pause: None,
             login: Login::default(),
             bypass: Bypass::default(),
+            startup: Startup::default(),
         };
         postgres.platform = postgres.platform().await?;
         Ok(postgres)
@@ -121,8 +124,19 @@ impl Postgres {
     pub(super) async fn observe(&mut self) -> Local {
         let (server, error) = match self.look().await {
             Ok(server) => (server, self.pause.as_ref().map(|(_, why)| why.clone())),
-            Err(Error::Stopped) => (Server::Stopped, None),
-            Err(Error::Timeout) => (Server::Hung, Some("PostgreSQL does not answer".into())),
+            Err(Error::Stopped) => {
+                let is_starting =
+                    self.startup.seems_under_way(self.directory.supervisor(self.unit.as_deref())).await;
+                (if is_starting { Server::Unavailable } else { Server::Stopped }, None)
+            }
+            Err(Error::Timeout) => {
+                let is_starting = self
+                    .directory
+                    .postmaster()
+                    .is_some_and(|postmaster| self.startup.is_process_starting(postmaster.pid));
+                let server = if is_starting { Server::Unavailable } else { Server::Hung };
+                (server, Some("PostgreSQL does not answer".into()))
+            }
             // It is starting or stopping.
             Err(_) if !self.directory.postmaster().is_some_and(|postmaster| postmaster.is_ready) => {
                 (Server::Unavailable, None)
@@ -152,6 +166,7 @@ impl Postgres {
             Err(Error::Refused(_)) if had_session => self.query(sql::LOOK, self.patience).await?,
             other => other?,
         };
+        self.startup.note_answer();
         if self.unsafe_setting.as_ref().is_none_or(|(at, _)| at.elapsed() >= CHECK_SETTINGS_EVERY) {
             let advice =
                 self.query(&sql::unsafe_setting(address_of_sessions(self.network)), self.patience).await?;
