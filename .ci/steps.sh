@@ -1,6 +1,7 @@
+# shellcheck shell=bash
 # What the three tiers share: steps that are timed and bounded. Set `minutes_max` first: a run that takes longer is hung.
 
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 export CARGO_TERM_COLOR=never
 # Tests with real agents mostly wait, so two cores have room for four of them.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}
@@ -39,6 +40,7 @@ step() {
 
 # Runs a command within the remaining time, so that a hung test fails the run.
 bounded() {
+    # shellcheck disable=SC2154 # The tier sets it.
     local left=$((minutes_max * 60 - SECONDS))
     if [ "$left" -le 0 ]; then
         echo "the $minutes_max minutes of $tier are used up" >&2
@@ -50,6 +52,36 @@ bounded() {
 # Runs `cargo test --workspace` with these arguments, and keeps its output for `passed`.
 workspace_tests() {
     bounded cargo test --workspace "$@" 2>&1 | tee -a "$scratch/tests"
+}
+
+# These test programs keep both cores busy and read no clock, while the others mostly wait.
+readonly simulations=(cores database detectors files golden jobs lease_search mesh simulated three_weeks trials)
+
+# Prints the names of all test programs but these.
+test_programs_except() {
+    git ls-files --cached --others --exclude-standard |
+        sed -nE 's,.*/tests/([a-z_]+)(/main)?\.rs$,\1,p' | sort -u | grep -vxFf <(printf '%s\n' "$@")
+}
+
+tests_without_simulations() {
+    local others
+    mapfile -t others < <(test_programs_except "${simulations[@]}")
+    workspace_tests --lib --bins "${others[@]/#/--test=}"
+    workspace_tests --doc
+}
+
+# The simulations get only the time that the next steps leave unused (sched(7)).
+begin_simulations() {
+    chrt --idle 0 timeout "${minutes_max}m" cargo test --workspace "${simulations[@]/#/--test=}" >"$scratch/simulations" 2>&1 &
+    background=$!
+}
+
+finish_simulations() {
+    local status=0
+    wait "$background" || status=$?
+    background=
+    tee -a "$scratch/tests" <"$scratch/simulations"
+    return "$status"
 }
 
 clippy() {

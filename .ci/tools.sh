@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # `steps.sh` sets `scratch`.
 # Installs what the tests with root need, on Debian 12. Part of `.ci/run` and `.ci/release`.
 
 readonly xarf_version=1.0.0
@@ -70,7 +71,7 @@ promtool_alone() {
     fi
     mkdir "$scratch/prometheus"
     (
-        cd "$scratch/prometheus"
+        cd "$scratch/prometheus" || exit
         bounded apt-get -qq -o Acquire::Retries=3 download prometheus ||
             { bounded apt-get -qq -o Acquire::Retries=3 update && bounded apt-get -qq download prometheus; }
         dpkg-deb --fsys-tarfile prometheus_*.deb | tar --extract ./usr/bin/promtool

@@ -18,6 +18,7 @@ mod laptop;
 mod machine;
 mod program;
 mod scenarios;
+mod share;
 mod sites;
 mod terminal;
 mod virtual_machine;
@@ -31,6 +32,7 @@ use enclosure::Enclosure;
 use image::{Debian, Images};
 use program::Program;
 use scenarios::{SCENARIOS, Scenario};
+use share::Share;
 use std::fs::{self, File};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -68,6 +70,9 @@ struct Options {
     /// Run this many scenarios at once. Each writes a log in target/machines
     #[arg(long, value_name = "N", default_value = "1", conflicts_with = "shell")]
     jobs: NonZeroUsize,
+    /// Run only this share of the scenarios, such as 2/6
+    #[arg(long, value_name = "K/N", default_value = "1/1")]
+    share: Share,
     /// Only build the program and make the images
     #[arg(long)]
     prepare: bool,
@@ -102,6 +107,7 @@ fn run(options: &Options) -> anyhow::Result<()> {
         let releases = scenario.on.iter().filter(|debian| options.debian.is_none_or(|only| only == **debian));
         runs.extend(releases.map(|debian| (scenario, *debian)));
     }
+    let runs = options.share.of(runs);
     let (first, debian) = *runs.first().context("none of these scenarios runs on that release of Debian")?;
     let program = Program::choose(options.program.as_deref(), &directory)?;
     match &options.enclosed_in {

@@ -1,0 +1,118 @@
+# shellcheck shell=bash
+# Runs the parts of `.ci/release`, and keeps the record of their results. Source `steps.sh` first.
+#
+# The caller lists all parts in `parts`, and defines `run_part NAME`. A row of the record has the commit, the part, `passed` or `failed`,
+# the seconds that it took, and when it ended. A `+` after the commit means that the tree had other changes: such a row proves nothing.
+
+readonly record=${CARGO_TARGET_DIR:-target}/gate.csv
+
+# The commit of the release that the changelog names last.
+last_release() {
+    # shellcheck disable=SC2016 # The backticks are Markdown.
+    if ! sed -nE 's/^Commit `([0-9a-f]{8,40})`.*/\1/p' CHANGELOG.md | grep -m 1 .; then
+        echo "CHANGELOG.md names no commit of a release" >&2
+        return 1
+    fi
+}
+
+tested_commit() {
+    local commit changes
+    commit=$(git rev-parse HEAD) || return
+    changes=$(git status --porcelain) || return
+    echo "$commit${changes:++}"
+}
+
+# Whether the newest result of this part on this commit is a pass.
+has_passed() {
+    local commit result
+    commit=$(tested_commit) || return
+    if [[ $commit == *+ || ! -f $record ]]; then
+        return 1
+    fi
+    result=$(grep "^$commit,$1," "$record" | tail -n 1 | cut -d , -f 3)
+    [ "$result" = passed ]
+}
+
+# Prints the parts that these names stand for, or all. `tests` stands for `tests-lab` too.
+named_parts() {
+    local name
+    if [ $# -eq 0 ]; then
+        # shellcheck disable=SC2154 # The caller sets it.
+        printf '%s\n' "${parts[@]}"
+    fi
+    for name; do
+        if ! printf '%s\n' "${parts[@]}" | grep -E "^$name(-|\$)"; then
+            echo "there is no part \"$name\". These exist: ${parts[*]}" >&2
+            return 2
+        fi
+    done
+}
+
+# Sets `pending` to those of the named parts that have not passed on this commit.
+choose_parts() {
+    local named part
+    named=$(named_parts "$@")
+    pending=()
+    for part in $named; do
+        if has_passed "$part"; then
+            echo "$part has already passed on this commit"
+        else
+            pending+=("$part")
+        fi
+    done
+}
+
+# Runs one part, with all of `minutes_max` for itself, and sets `result`.
+run_and_record() {
+    local part=$1 begun=$EPOCHSECONDS commit status took
+    commit=$(tested_commit)
+    printf '\n==> %s\n' "$part"
+    # Within `if` or before `||`, bash would go on after a command of the part has failed.
+    set +e
+    (
+        set -e
+        SECONDS=0
+        run_part "$part"
+    )
+    status=$?
+    set -e
+    took=$((EPOCHSECONDS - begun))
+    result=passed
+    if [ "$status" -ne 0 ]; then
+        result=failed
+    fi
+    if [ "$(tested_commit)" != "$commit" ]; then
+        commit=${commit%+}+
+    fi
+    mkdir -p "$(dirname "$record")"
+    if [ ! -f "$record" ]; then
+        echo commit,part,result,seconds,ended >"$record"
+    fi
+    echo "$commit,$part,$result,$took,$(date -u +%FT%TZ)" >>"$record"
+    printf '<== %s %s: %s\n' "$part" "$result" "$(clock "$took")"
+}
+
+# Runs all pending parts, also after one has failed. Then tells what this commit still lacks.
+run_pending_parts() {
+    local part failed=() lacking=()
+    for part in "${pending[@]}"; do
+        run_and_record "$part"
+        if [ "$result" = failed ]; then
+            failed+=("$part")
+        fi
+    done
+    for part in "${parts[@]}"; do
+        if ! has_passed "$part"; then
+            lacking+=("$part")
+        fi
+    done
+    printf '\nThe record is in %s.\n' "$record"
+    if [ "${#lacking[@]}" -eq 0 ]; then
+        echo "All parts have passed on $(tested_commit)."
+    else
+        echo "Not yet passed on $(tested_commit): ${lacking[*]}"
+    fi
+    # shellcheck disable=SC2034 # `steps.sh` names it after a failure.
+    current=${failed[*]}
+    [ "${#failed[@]}" -eq 0 ]
+}
