@@ -22,7 +22,7 @@ const SECRET: &str = "correct-horse-battery";
 const CHECKSUM: &str = "{ find /srv/shop /etc/systemd/system/shop.service -name '.stead-*' -prune -o -printf '%p %y %m %u %l\\n' -type f -exec sha256sum {} + | sort
     docker run --rm --network none worker /bin/sh -c 'read -r version < /version; echo $version' || true; } | sha256sum";
 const IN_BACKGROUND: &str =
-    "rm -f sync.code; (set +e; stead sync --yes; echo $? > sync.code) > sync.log 2>&1 &";
+    "rm -f sync.code; (set +e; stead sync --from web1 --yes; echo $? > sync.code) > sync.log 2>&1 &";
 /// Has no function but to show which version a server has.
 const BUILD_IMAGE: &str =
     "mkdir -p /root/image/bin; cp /bin/busybox /root/image/bin/sh; echo $VERSION > /root/image/version
@@ -46,8 +46,11 @@ pub(super) fn sync(world: &mut World) -> anyhow::Result<()> {
     println!("the third version is deployed to the standby");
     shop.laptop.enter("stead sync")?;
     wait_until_protected(&shop.laptop)?;
+    shop.web2.run("touch /srv/shop/added.py")?;
+    shop.expect_refusal("ls /srv/shop/added.py")?;
     shop.web2.run("echo '# 3' >> /srv/shop/urls.py; systemctl restart shop")?;
     ensure!(shop.laptop.try_to_enter("stead sync --dry-run")?.text.contains("newer    /srv/shop/urls.py"));
+    shop.expect_refusal("grep '# 3' /srv/shop/urls.py")?;
     until("the standby is a source", PATIENCE_SECONDS, || shop.laptop.enter("stead sync --from web2"))?;
     ensure!(shop.web1.run(CHECKSUM)? == shop.web2.run(CHECKSUM)?, "web1 has not got the release of web2");
     let server = shop.visitor.wait_until_served()?;
@@ -272,6 +275,13 @@ impl Shop {
         self.web1.run("truncate --size 1M /srv/shop/static/film")?;
         self.laptop.enter("stead sync")?;
         self.web2.run("cp /srv/shop/static/film /root/; umount --lazy /srv/shop/static").map(drop)
+    }
+
+    /// `is_kept` succeeds on web2 while that has its newer work.
+    fn expect_refusal(&self, is_kept: &str) -> anyhow::Result<()> {
+        let refused = self.laptop.try_to_enter("stead sync --yes")?;
+        ensure!(refused.exit_code == Some(1) && refused.text.contains("--from web2"), "--yes was enough");
+        self.web2.run(is_kept).map(drop)
     }
 
     fn sync_and_compare(&self, words: &[&str]) -> anyhow::Result<()> {

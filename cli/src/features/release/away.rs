@@ -1,6 +1,6 @@
 //! Finds servers with another release, however new the difference is, and a release that a rebuilt server would not get.
 
-use super::view::{SYNC, describe, problems};
+use super::view::{advice, describe, problems};
 use crate::commands::away::facts::{APPLY, Facts, Finding};
 use crate::words::list;
 use stead_proto::id::Digest;
@@ -25,7 +25,11 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         };
         let text = describe(state, node, comparison)
             .filter(|text| !lasting.iter().any(|told| told.starts_with(text)));
-        let fix = if comparison.problem.is_some() { "Then run `stead sync`." } else { SYNC };
+        let fix = if comparison.problem.is_some() {
+            "Then run `stead sync`.".into()
+        } else {
+            advice(state, node, comparison)
+        };
         found.extend(text.map(|text| Finding::blocking("release", text, fix)));
     }
     if state.site.rebuild.is_some() && found.is_empty() {

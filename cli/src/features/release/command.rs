@@ -1,6 +1,7 @@
 //! `stead sync`.
 
 use super::json::Releases;
+use super::newer::{self, Loss};
 use super::{compare, text, view};
 use crate::agreement::{Agreement, Answers};
 use crate::commands::shared::change::{confirm, order};
@@ -16,7 +17,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use stead_proto::features::release::scope::Scope;
-use stead_proto::features::release::{Ending, Progress, SyncRecord};
+use stead_proto::features::release::{Comparison, Ending, Progress, SyncRecord};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::report::serves;
@@ -35,6 +36,8 @@ Shows how the servers differ in what [release] in site.toml names, and asks. The
 after another. A server whose services or pages fail with it goes back to its earlier release, and the sync ends.
 
 A rebuilt server gets the release of the last sync, so run it after each deployment, also if nothing differs.
+
+--yes alone does not overwrite or delete what may be newer on another server: the command refuses, and exits with 1. Add --from then.
 
 Examples:
   stead sync                  # from the holder
@@ -70,6 +73,10 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Fail
     check_source(&agreement, state, from, &before)?;
     check_all_known(&agreement, state, &before)?;
     note(text::render(&before).trim_end());
+    let losses = losses(state, from, &comparisons);
+    if args.yes && args.from.is_none() && !losses.is_empty() {
+        return Err(Failure::Failed(format!("{}\nNothing was changed.", losses.join("\n"))));
+    }
     let changes = inspections::of_all(session, &answers)
         .await
         .remove(&from)
@@ -87,7 +94,10 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Fail
     }
     let updates = Vec::from_iter(own.into_iter().map(|change| (change.name, change.now)));
     let accepted = Vec::from_iter(updates.iter().map(|(name, _)| terminal_safe(name)));
-    let question = question(&agreement, state, &scope, &before, &accepted);
+    let mut question = question(&agreement, state, &scope, &before, &accepted);
+    if args.from.is_none() {
+        question.extend(losses.iter().map(|loss| format!("\n{loss}")));
+    }
     if args.yes {
         note(&question);
     }
@@ -150,6 +160,21 @@ fn check_all_known(agreement: &Agreement<'_>, state: &State, releases: &Releases
     }
 }
 
+/// A warning for each server that could lose newer work.
+fn losses(state: &State, from: NodeId, comparisons: &BTreeMap<NodeId, Comparison>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (node, comparison) in comparisons.iter().filter(|(_, comparison)| comparison.count > 0) {
+        let has = match newer::loss(state, *node, comparison) {
+            Loss::NothingNewer => continue,
+            Loss::PerhapsNewer => "may have",
+            Loss::Newer => "has",
+        };
+        let (node, from) = (state.name_of(*node), state.name_of(from));
+        warnings.push(format!("{node} {has} newer work than {from}. {}", newer::choice(&node, &from)));
+    }
+    warnings
+}
+
 fn question(
     agreement: &Agreement<'_>,
     state: &State,
@@ -164,9 +189,12 @@ fn question(
     if !differing.is_empty() {
         let names = list(&Vec::from_iter(differing.iter().map(|server| &server.node)));
         let units = Vec::from_iter(&scope.spec.units);
-        let restart =
-            if units.is_empty() { String::new() } else { format!(", and restart {}", list(&units)) };
-        sentences = vec![format!("{names} will get the release of {from}, lose what is extra{restart}.")];
+        let effects = if units.is_empty() {
+            ", and lose what is extra".into()
+        } else {
+            format!(", lose what is extra, and restart {}", list(&units))
+        };
+        sentences = vec![format!("{names} will get the release of {from}{effects}.")];
     }
     for server in differing {
         let node = &server.node;
@@ -176,11 +204,6 @@ fn question(
             .is_some_and(|it| it.holds_any())
         {
             sentences.push(format!("The site moves away from {node} first."));
-        }
-        if server.differences.iter().any(|difference| difference.kind == "newer") {
-            sentences.push(format!(
-                "Some files are newer on {node}. If you have deployed there, use `--from {node}` instead."
-            ));
         }
     }
     if !accepted.is_empty() {

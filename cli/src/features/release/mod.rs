@@ -5,6 +5,7 @@ pub(crate) mod command;
 #[cfg(target_os = "linux")]
 pub(crate) mod install;
 mod json;
+mod newer;
 pub(crate) mod section;
 mod text;
 pub(crate) mod view;

@@ -1,6 +1,7 @@
 //! What the comparisons of the servers say.
 
 use super::json::{Difference, Releases, Server};
+use super::newer::{self, Loss};
 use crate::agreement::Agreement;
 use crate::words::{hex, terminal_safe};
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use stead_proto::features::release::{Comparison, Ending};
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-pub(super) const SYNC: &str = "`stead sync` shows all differences, and copies if you agree.";
+const SYNC: &str = "`stead sync` shows all differences, and copies if you agree.";
 
 /// The problems that have outlasted a deployment, or those that have not.
 pub(crate) fn problems(agreement: &Agreement<'_>, are_lasting: bool) -> Vec<String> {
@@ -20,9 +21,21 @@ pub(crate) fn problems(agreement: &Agreement<'_>, are_lasting: bool) -> Vec<Stri
             .filter(|seen| seen.needs_operator() == are_lasting)?;
         let comparison = seen.comparison.as_ref()?;
         let text = describe(state, node, comparison)?;
-        Some(if comparison.problem.is_some() { text } else { format!("{text} {SYNC}") })
+        Some(if comparison.problem.is_some() {
+            text
+        } else {
+            format!("{text} {}", advice(state, node, comparison))
+        })
     };
     state.trusted().filter(|node| state.has_release(*node)).filter_map(problem).collect()
+}
+
+/// What to do about a difference.
+pub(super) fn advice(state: &State, node: NodeId, comparison: &Comparison) -> String {
+    match newer::loss(state, node, comparison) {
+        Loss::Newer => newer::choice(&state.name_of(node), &state.name_of(comparison.other)),
+        Loss::PerhapsNewer | Loss::NothingNewer => SYNC.into(),
+    }
 }
 
 /// A sentence, unless all is well.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use stead_proto::codec;
 use stead_proto::features::release::Comparison;
-use stead_proto::features::release::listing::{Blob, Listing};
+use stead_proto::features::release::listing::{Blob, DifferenceKind, Listing};
 use stead_proto::features::release::scope::Scope;
 use stead_proto::id::{Digest, NodeId};
 use stead_proto::limits::{DIFFERENCES_LISTED_MAX, LISTING_BYTES_MAX};
@@ -134,6 +134,8 @@ impl Server {
         let base = Comparison { other_fingerprint, ..same(own.fingerprint) };
         let mut differences = in_background(async move || Ok(own.listing()?.differences(&theirs))).await?;
         let count = differences.len().try_into().unwrap_or(u32::MAX);
+        // This list is cut, and a report cuts it again. What a sync must not overwrite has to stay in it.
+        differences.sort_by_key(|difference| difference.kind != DifferenceKind::Newer);
         differences.truncate(DIFFERENCES_LISTED_MAX);
         Ok(Comparison { differences, count, ..base })
     }
