@@ -19,7 +19,7 @@ use tokio::process::Command;
 use super::accounts::Accounts;
 use super::scan::Scanner;
 use super::store::Store;
-use super::{Error, swap, system};
+use super::{Error, image_archive, swap, system};
 use crate::base::program;
 
 const INSTALLATION: &str = "installation";
@@ -89,7 +89,10 @@ pub async fn install(directory: &Path) -> Result<(), Error> {
     let own = Scanner::default().scan(&scope, wanted.salt).await?;
     let files = swap::Journal::stage(&store, &accounts, &steps::between(&scope, &own, &wanted)?)?;
     let mut images = BTreeMap::new();
-    for (name, _) in other_images(&own, &wanted) {
+    for (name, archive) in other_images(&own, &wanted) {
+        if let Some(archive) = archive {
+            image_archive::check(&store.path_of(&archive.digest), name)?;
+        }
         images.insert(name.clone(), system::find_image(name).await?.map(|(id, _)| id));
     }
     let journal = Journal { files, units: own.units.clone(), images };

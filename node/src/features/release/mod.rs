@@ -5,6 +5,7 @@
 mod accounts;
 mod compare;
 mod error;
+mod image_archive;
 pub mod installer;
 mod peers;
 mod scan;

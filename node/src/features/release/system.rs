@@ -9,7 +9,7 @@ use stead_proto::features::release::listing::{Image, Unit, is_account, series};
 use stead_proto::features::release::spec::ReleaseSpec;
 use tokio::process::Command;
 
-use super::Error;
+use super::{Error, image_archive};
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
@@ -132,7 +132,9 @@ pub(super) async fn find_image(name: &str) -> Result<Option<(String, u64)>, Erro
 }
 
 pub(super) async fn save_image(name: &str, file: &Path) -> Result<(), Error> {
-    run("docker", ["save", "--output", &file.to_string_lossy(), name]).await.map(drop)
+    run("docker", ["save", "--output", &file.to_string_lossy(), &image_archive::with_tag(name)])
+        .await
+        .map(drop)
 }
 
 pub(super) async fn load_image(file: &Path) -> Result<(), Error> {
