@@ -1,7 +1,8 @@
 //! Runs commands through the system's ssh, over one shared connection per server.
 //!
 //! **Invariant.** Every command has a deadline and is killed when its owner is dropped, so an interrupted
-//! deployment leaves nothing running.
+//! deployment leaves nothing running. A server may be hostile: it gets neither the operator's SSH agent nor his display,
+//! and its answers are bounded.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +25,8 @@ const LOST: &str = "the connection was lost: check your network, and that the se
 const TEMP_DIR_BYTES_MAX: usize = 32;
 /// The number of stderr lines shown in an error.
 const STDERR_LINES_MAX: usize = 4;
+/// Of each stream. The survey of a server with hundreds of containers has a few megabytes.
+const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
 /// The ssh command line.
 #[derive(Debug)]
@@ -103,6 +106,7 @@ impl Ssh {
         let mut command = Command::new(words.next().map_or("ssh", String::as_str));
         command.args(words).arg("-o").arg(format!("ControlPath={}", self.socket_pattern().display()));
         command.args(["-o", &format!("ConnectTimeout={CONNECT_SECONDS}"), "-o", "ServerAliveInterval=5"]);
+        command.args(["-o", "ForwardAgent=no", "-o", "ForwardX11=no"]);
         command.args(options).kill_on_drop(true);
         command
     }
@@ -195,12 +199,17 @@ impl Host {
         let mut call = self.script(script);
         call.stderr(Stdio::piped());
         let mut child = call.spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
-            // A script that exits early closes stdin; its exit status reports the cause.
-            let _ = stdin.write_all(input).await;
-            let _ = stdin.shutdown().await;
-        }
-        child.wait_with_output().await
+        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let write = async {
+            if let Some(mut stdin) = stdin {
+                // A script that exits early closes stdin; its exit status reports the cause.
+                let _ = stdin.write_all(input).await;
+                let _ = stdin.shutdown().await;
+            }
+            Ok(())
+        };
+        let ((), stdout, stderr) = tokio::try_join!(write, read_bounded(stdout), read_bounded(stderr))?;
+        Ok(Output { status: child.wait().await?, stdout, stderr })
     }
 
     /// The ssh command that runs `script`, through sudo if needed.
@@ -253,6 +262,18 @@ pub fn quoted(text: &str) -> String {
 /// Quotes each text.
 pub(super) fn words<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
     Vec::from_iter(texts.into_iter().map(quoted)).join(" ")
+}
+
+async fn read_bounded(stream: Option<impl AsyncRead + Unpin>) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let Some(stream) = stream else { return Ok(bytes) };
+    let mut bounded = stream.take(OUTPUT_BYTES_MAX);
+    bounded.read_to_end(&mut bytes).await?;
+    if bounded.limit() == 0 {
+        let why = format!("the server has sent {} MiB, which is too much", OUTPUT_BYTES_MAX >> 20);
+        return Err(std::io::Error::other(why));
+    }
+    Ok(bytes)
 }
 
 fn last_lines(complaint: &str) -> String {
@@ -308,6 +329,31 @@ mod tests {
             let output = std::process::Command::new("sh").args(["-c", &echo]).output().unwrap();
             assert_eq!(String::from_utf8(output.stdout).unwrap(), text);
         }
+    }
+
+    /// Its ssh runs `script` for each command, and connects to nothing.
+    async fn host_that_runs(script: &str, directory: &std::path::Path) -> Host {
+        let file = directory.join("ssh");
+        std::fs::write(&file, format!("case \"$*\" in *' -T '*) {script} ;; esac")).unwrap();
+        Host::connect(Ssh::new(&format!("sh {}", file.display())).unwrap(), "server").await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_is_too_long_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        for script in ["exec head -c 100000000 /dev/zero", "exec head -c 100000000 /dev/zero >&2"] {
+            let host = host_that_runs(script, directory.path()).await;
+            let answer = host.run("ask", "true", &[], Duration::from_secs(60)).await;
+            assert!(answer.is_err_and(|error| error.why.contains("too much")), "{script}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_operators_agent_is_not_forwarded() {
+        let directory = tempfile::tempdir().unwrap();
+        let host = host_that_runs("echo \"$*\"", directory.path()).await;
+        let words = host.run("ask", "true", &[], Duration::from_secs(60)).await.unwrap();
+        assert!(words.contains("-o ForwardAgent=no"), "{words}");
     }
 
     #[test]
