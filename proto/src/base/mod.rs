@@ -1,6 +1,7 @@
 //! What every other module builds on: ids, time, signatures, encoding and limits.
 
 pub mod codec;
+pub mod cron;
 pub mod id;
 pub mod limits;
 #[cfg(not(feature = "weaken"))]

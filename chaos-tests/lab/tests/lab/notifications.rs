@@ -3,7 +3,7 @@
 //! Needs root. Each test starts its own mesh in network namespaces.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
-mod recipients;
+pub(crate) mod recipients;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

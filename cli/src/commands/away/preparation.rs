@@ -2,7 +2,7 @@
 
 use super::facts::{APPLY, Facts, Finding};
 use crate::commands::drill::has_worked;
-use crate::features::{absence, access, backup, fence, firewall, notify, pages, rebuild, release};
+use crate::features::{absence, access, backup, fence, firewall, jobs, notify, pages, rebuild, release};
 use crate::view;
 use crate::words::day;
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         absence::away::findings,
         backup::away::findings,
         services,
+        jobs::away::findings,
         tunnels,
         access::away::findings,
         firewall::away::findings,
@@ -71,7 +72,8 @@ fn servers(facts: &Facts<'_>) -> Vec<Finding> {
     let fix = |first: &String| match drained {
         Some(member) => format!("Run `stead undrain {}`.", member.name),
         None => format!(
-            "Add a server or a witness with `stead invite NAME`; `stead what-if --without {first}` shows which."
+            "Add a server with `stead deploy root@HOST --add --site site.toml`, or a witness with --witness before its name. \
+             `stead what-if --without {first}` shows which."
         ),
     };
     if let Some(first) = needed.first() {
@@ -80,30 +82,39 @@ fn servers(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let isolates = SimulatedMesh::of(state, up).outlook().isolates;
     let text = "A hostile server could not be isolated automatically.";
-    let fix = "It needs three voters, and `isolate = true` under [charter]. Add one with `stead invite NAME --role witness`.";
+    let fix = "It needs three voters, and `isolate = true` under [charter]. Add one with `stead deploy --witness root@HOST --add --site site.toml`.";
     Vec::from_iter((!isolates).then(|| Finding::advice("isolation", text, fix)))
 }
 
-/// The last drill or real move shows whether another server can serve.
+/// The last drill or real move shows whether another server can serve. Only a drill clears a failed one, because a move tests neither
+/// the pages nor the databases.
 fn failover(facts: &Facts<'_>) -> Vec<Finding> {
-    let result = |name: &Name, incident: &Incident| {
-        let (at, last) = (incident.closed_unix_ms?, incident.lines.last()?.remark.as_ref()?);
-        match (&incident.matter, last) {
-            (IncidentKind::Drill(of), IncidentText::DrillResult { text }) if of == name => {
-                Some((at, has_worked(text)))
-            }
-            (IncidentKind::Move(of), IncidentText::Serves { .. }) if of == name => Some((at, true)),
-            _ => None,
+    let drilled = |name: &Name, incident: &Incident| match (
+        &incident.matter,
+        incident.lines.last()?.remark.as_ref()?,
+    ) {
+        (IncidentKind::Drill(of), IncidentText::DrillResult { text }) if of == name => {
+            Some((incident.closed_unix_ms?, has_worked(text)))
         }
+        (IncidentKind::Drill(of), _) if of == name => Some((incident.closed_unix_ms?, false)),
+        _ => None,
+    };
+    let moved = |name: &Name, incident: &Incident| match (&incident.matter, &incident.lines.last()?.remark) {
+        (IncidentKind::Move(of), Some(IncidentText::Serves { .. })) if of == name => incident.closed_unix_ms,
+        _ => None,
     };
     let finding = |name: &Name| {
-        let text = match facts.state.incidents.iter().filter_map(|incident| result(name, incident)).max() {
-            None => format!("The failover of {name} was never tested."),
-            Some((at, false)) => format!("The drill of {name} on {} did not succeed.", day(at)),
-            Some((at, true)) if at.saturating_add(DRILL_AGE_MS_MAX) < facts.now_unix_ms => {
+        let incidents = || facts.state.incidents.iter();
+        let drills = incidents().filter_map(|incident| Some((incident.id, drilled(name, incident)?)));
+        let drill = drills.max().map(|(_, result)| result);
+        let tested = incidents().filter_map(|incident| moved(name, incident)).chain(drill.map(|(at, _)| at));
+        let text = match (drill, tested.max()) {
+            (Some((at, false)), _) => format!("The drill of {name} on {} did not succeed.", day(at)),
+            (_, None) => format!("The failover of {name} was never tested."),
+            (_, Some(at)) if at.saturating_add(DRILL_AGE_MS_MAX) < facts.now_unix_ms => {
                 format!("The failover of {name} was last tested on {}.", day(at))
             }
-            Some((_, true)) => return None,
+            (_, Some(_)) => return None,
         };
         Some(Finding::blocking("failover", text, format!("Run `stead drill {name}`.")))
     };

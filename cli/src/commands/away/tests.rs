@@ -5,6 +5,9 @@ use crate::sample::{self, NOW_UNIX_MS};
 use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
 use stead_proto::features::absence::stores::Store;
 use stead_proto::id::NodeId;
+use stead_proto::incident::{Incident, IncidentKind, Line};
+use stead_proto::incident_text::IncidentText;
+use stead_proto::report::inspection::Inspection;
 
 fn in_days(days: u64) -> u64 {
     NOW_UNIX_MS + days * DAY_MS
@@ -69,6 +72,68 @@ fn what_runs_out_more_than_two_days_after_the_return_is_no_finding() {
         with_everything_due_in(days).findings.iter().filter(|finding| finding.due_unix_ms.is_some()).count()
     };
     assert_eq!([dated(20), dated(23), dated(24)], [4, 1, 0]);
+}
+
+/// The findings of one check in the sample mesh.
+fn findings_of(check: &str, incidents: &[Incident], scheduled: &[&str]) -> Vec<Finding> {
+    let answers = sample::healthy();
+    let agreement = Agreement::of(&answers);
+    let mut state = agreement.state().unwrap().clone();
+    let by_id = BTreeMap::from_iter(incidents.iter().map(|incident| (incident.id, incident)));
+    state.incidents = serde_json::from_str(&serde_json::to_string(&by_id).unwrap()).unwrap();
+    let scheduled = scheduled.iter().map(ToString::to_string).collect();
+    let away = judge(&Facts {
+        agreement: &agreement,
+        state: &state,
+        comparisons: [].into(),
+        forecasts: [].into(),
+        inspections: [(NodeId(1), Inspection { scheduled, ..Inspection::default() })].into(),
+        registrations: [].into(),
+        now_unix_ms: NOW_UNIX_MS,
+        until: &Until { unix_ms: in_days(21), typed: "3w".into() },
+        is_started: false,
+        allows_uncovered_data: false,
+    });
+    away.findings.into_iter().filter(|finding| finding.check == check).collect()
+}
+
+#[test]
+fn without_a_recipient_the_answer_is_no() {
+    assert!(
+        matches!(&findings_of("notify", &[], &[])[..], [only] if only.blocks && only.text.contains("Nobody"))
+    );
+}
+
+#[test]
+fn only_a_drill_makes_up_for_a_failed_drill() {
+    let incident = |id, matter, last| {
+        let unix_ms = NOW_UNIX_MS - 1_000 + id;
+        let lines = vec![Line { unix_ms, text: String::new(), remark: Some(last) }];
+        Incident {
+            id,
+            matter,
+            opened_unix_ms: unix_ms,
+            closed_unix_ms: Some(unix_ms),
+            lines,
+            lines_dropped: 0,
+        }
+    };
+    let drill = |id, end: &str| {
+        let text = format!("www moved from a to b in 9 ms, and back in 9 ms{end}");
+        incident(id, IncidentKind::Drill(sample::name("www")), IncidentText::DrillResult { text })
+    };
+    let moved =
+        incident(2, IncidentKind::Move(sample::name("www")), IncidentText::Serves { node: "b".into() });
+    let all = [drill(1, "; database db did not follow"), moved, drill(3, "")];
+    let blocks = |incidents| findings_of("failover", incidents, &[]).iter().any(|finding| finding.blocks);
+    assert_eq!([&all[..2], &all[1..2], &all].map(blocks), [true, false, false]);
+}
+
+#[test]
+fn a_cron_line_that_is_partly_guarded_makes_the_answer_no() {
+    let found = findings_of("jobs", &[], &["/etc/cron.d/dump (partly guarded)", "/etc/cron.d/clean"]);
+    assert_eq!(Vec::from_iter(found.iter().map(|finding| finding.blocks)), [true, false]);
+    assert!(found.iter().all(|finding| finding.fix.contains("sh -c '…'")));
 }
 
 #[test]

@@ -31,11 +31,9 @@ fn finding(facts: &Facts<'_>, store: &Store, servers: &str) -> Finding {
                 ..Finding::advice("uncovered-data", running(product, unit), fix)
             }
         }
-        Store::Cache { product, unit } => Finding::advice(
-            "uncovered-data",
-            running(product, unit),
-            "Keep only what the site can lose in it, such as a cache.",
-        ),
+        Store::Cache { product, unit } => {
+            Finding::advice("uncovered-data", running(product, unit), if_needed("redis"))
+        }
         Store::Sqlite(path) => Finding::advice(
             "uncovered-data",
             text(format!("the SQLite database {path}")),

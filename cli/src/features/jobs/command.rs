@@ -19,8 +19,11 @@ const SIGNALLED: i32 = 128;
 For cron, on all servers and as any user. On the holder it runs the command, and exits with its code. Elsewhere it does nothing,
 and exits with 0. If the endpoint moves meanwhile, the command gets SIGTERM, and SIGKILL 5 s later. The next holder waits for that.
 
+Put the whole line into sh -c '…'. What stands outside the quotes after &&, ;, | or > runs on every server, and a dump is then
+replaced with an empty file.
+
 Examples:
-  stead if-holder -- php /srv/shop/artisan schedule:run
+  stead if-holder -- sh -c 'pg_dump shop | gzip > /var/backups/shop.sql.gz'
   stead if-holder www -- sh -c 'cd /srv/shop && ./send-invoices'")]
 pub(crate) struct IfHolderArgs {
     /// The endpoint [default: the only one]

@@ -3,6 +3,7 @@
 use crate::agreement::{Agreement, node_name};
 use crate::words::{list, terminal_safe};
 use std::collections::BTreeMap;
+use stead_proto::cron::GUARDED_FORM;
 use stead_proto::id::NodeId;
 use stead_proto::report::inspection::Inspection;
 
@@ -18,11 +19,16 @@ pub(crate) fn on_several_servers(
         }
     }
     let line = |(job, servers): (&str, Vec<String>)| {
-        let remedy = match job.starts_with('/') {
-            true => "put `stead if-holder --` before its commands",
-            false => "add a [service.NAME] with run = \"holder\" to site.toml",
-        };
-        format!("{} runs on {}. If it should run once, {remedy}.", terminal_safe(job), list(&servers))
+        format!("{} runs on {}. {}", terminal_safe(job), list(&servers), remedy(job))
     };
     servers.into_iter().filter(|(_, servers)| servers.len() > 1).map(line).collect()
+}
+
+/// `job` is the path of a crontab, or the name of a timer.
+pub(super) fn remedy(job: &str) -> String {
+    if job.starts_with('/') {
+        format!("If it should run once, write each of its commands as {GUARDED_FORM}.")
+    } else {
+        "If it should run once, add a [service.NAME] with run = \"holder\" to site.toml.".into()
+    }
 }

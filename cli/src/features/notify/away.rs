@@ -9,10 +9,10 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let is_failing =
         super::view::recipients(facts.agreement, state).iter().any(|recipient| recipient.failing.is_some());
     if state.site.notify.is_empty() {
-        found.push(Finding::advice(
+        found.push(Finding::blocking(
             "notify",
             "Nobody is notified of incidents.",
-            format!("Add [notify.NAME] {APPLY}."),
+            format!("Add a [notify.NAME] with `webhook_file` or `mail` {APPLY}."),
         ));
     } else if is_failing || !is_reached {
         let text = if is_failing { "Notifications fail." } else { "No notification has ever arrived." };

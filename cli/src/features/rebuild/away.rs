@@ -44,6 +44,11 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         let text = "A new server would lack the site's tokens, unless its image has them.";
         found.push(Finding::advice("rebuild", text, format!("Add `secrets` under [rebuild] {APPLY}.")));
     }
+    for name in state.site.tokens.iter().flat_map(|tokens| tokens.addresses.keys()) {
+        let text = format!("After a rebuild of {name}, visitors would still be sent to its old address.");
+        let fix = format!("Remove addresses.{name} under [tokens], then run `stead apply site.toml`.");
+        found.push(Finding::blocking("rebuild", text, fix));
+    }
     if !facts.is_started {
         let fix = format!("Run `stead away {} --start` when you leave.", until.typed);
         found.push(Finding::advice("rebuild", "Servers are rebuilt only during an absence.", fix));

@@ -17,6 +17,7 @@ use stead_proto::order::Act;
 use stead_test_attribute::needs;
 
 use super::{WITHIN, add_to_site, launch};
+use crate::notifications::recipients::{HOOK_PORT, Recipients};
 
 const STANDBY: LabHost = LabHost::Node(1);
 const REGISTRY: &str = "127.0.0.1:8043";
@@ -24,7 +25,7 @@ const REGISTRY: &str = "127.0.0.1:8043";
 /// Hides a problem. The result must live until it is found.
 type Hide = fn(&mut TestMesh) -> Box<dyn Any>;
 
-#[needs(release_tier, root, "openssl", "restic")]
+#[needs(release_tier, root, "aiosmtpd", "openssl", "restic")]
 #[test]
 fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
     expect(&launch(3, 0), "failover", "never tested");
@@ -42,6 +43,8 @@ fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
     for (check, text, hide) in problems {
         let mut mesh = launch(3, 0);
         mesh.until_joined(&[0, 1, 2]).unwrap();
+        let (_recipients, ip) = (Recipients::start(&mut mesh, "ok"), mesh.stage.lab.ip4(LabHost::Visitor));
+        add_to_site(&mesh, &format!("[notify.me]\nwebhook = 'http://{ip}:{HOOK_PORT}/'"));
         let (endpoint, to) = (mesh.endpoint().unwrap(), mesh.stage.players[2].id);
         mesh.commit(0, &Act::Move { endpoint, to }).unwrap();
         until_away(&mesh, "off", |code, away| code == 0 && away["ready"] == true);
