@@ -70,7 +70,7 @@ pub(super) fn check_quorum_without(
     let staying: Vec<NodeId> = state.config.voters.iter().copied().filter(|id| *id != member.id).collect();
     if staying.is_empty() {
         return Err(Failure::Usage(format!(
-            "{name} is the only voter, and the mesh needs one: add another server first (`stead admit`)"
+            "{name} is the only voter, and the mesh needs one: add another server first (`stead deploy --add`)"
         )));
     }
     let silent: Vec<NodeId> =

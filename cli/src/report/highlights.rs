@@ -77,7 +77,7 @@ pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = S
         let old = state.member_or_replaced(*old)?;
         let at = old.addresses.first().map(|address| format!(" ({})", address.ip())).unwrap_or_default();
         Some(format!(
-            "{} was replaced on {when}. If its old machine{at} still exists, delete it at its provider.",
+            "{} was replaced on {when}. If its old machine{at} still exists, save the backups and uploads that only it has, then delete it at its provider.",
             old.name
         ))
     })

@@ -125,7 +125,7 @@ fn render_done(recovery: &Recovery) -> String {
         None => {}
     }
     text.push_str(
-        "It has few servers now. Add new ones with `stead admit NAME=ADDRESS --out DIR`. You can use the old names again; the old \
+        "It has few servers now. Add new ones with `stead deploy root@HOST --add --site site.toml`. You can use the old names again; the old \
          keys are refused permanently.\n",
     );
     text

@@ -146,9 +146,15 @@ fn served(endpoint: &Endpoint, services: &[Service]) -> Option<String> {
 fn isolation_advice(isolated: &IsolatedNode) -> String {
     let IsolatedNode { node, by, incident, .. } = isolated;
     format!(
-        "{node} was isolated by {} (incident {incident}). `stead cases` shows why. Check that server. Reinstall it and add it again \
-         with `stead readmit {node}=ADDRESS --out DIR`, or remove it with `stead remove {node}`.",
-        list(by)
+        "{node} was isolated by {} (incident {incident}). `stead cases` shows why. {} Or remove it with `stead remove {node}`.",
+        list(by),
+        after_isolation(node)
+    )
+}
+
+pub(crate) fn after_isolation(node: &str) -> String {
+    format!(
+        "Check that server, and save the data that only it has. Then reinstall it, and run `stead deploy {node}=root@HOST --replace --site site.toml`."
     )
 }
 

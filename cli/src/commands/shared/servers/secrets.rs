@@ -72,7 +72,8 @@ impl Secret {
         let (local, differing) = (self.local.as_ref().ok()?, self.differing());
         (!differing.is_empty()).then(|| {
             format!(
-                "{} on {} differs from {}, and stays as it is. To replace it, delete it there, and run this command again",
+                "{} on {} differs from {}, and stays as it is. To replace it, move it away there, and run this command again. \
+                 Keep an old password: its backups need it",
                 self.path,
                 list(&differing),
                 local.path.display()

@@ -112,13 +112,17 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
             format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
         }
         Some(Engine::Postgres) => format!(
-            "Load it into a new cluster:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
+            "Load it into a new cluster, not into the site's:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
         ),
         Some(Engine::MariaDb) if database.is_some_and(|spec| spec.installation.is_mysql()) => {
-            format!("Load it into a new server:\n  mysql --binary-mode < {file} && mysqladmin reload")
+            format!(
+                "Load it on a new, empty server. On one of the site's, this would overwrite the live database:\n  mysql --binary-mode < {file} && mysqladmin reload"
+            )
         }
         Some(Engine::MariaDb) => {
-            format!("Load it into a new server:\n  mariadb --binary-mode < {file} && mariadb-admin reload")
+            format!(
+                "Load it on a new, empty server. On one of the site's, this would overwrite the live database:\n  mariadb --binary-mode < {file} && mariadb-admin reload"
+            )
         }
     };
     session
