@@ -1,4 +1,4 @@
-//! Types a command into a terminal, and says yes to its questions.
+//! Types a command into a terminal, and answers its questions.
 
 use crate::machine::Shell;
 use anyhow::Context as _;
@@ -7,6 +7,11 @@ use std::process::Stdio;
 
 /// How each question of stead ends.
 const QUESTION: &[u8] = b"[y/N] ";
+
+/// How `stead protect` ends its question for a recipient.
+const WHOM_TO_NOTIFY: &[u8] = b"or nothing for nobody.\n";
+/// The laptop's receiver of notifications.
+pub(crate) const WEBHOOK: &str = "http://10.90.1.2:8000/phone";
 
 /// What the operator saw.
 #[derive(Debug)]
@@ -32,6 +37,8 @@ pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
         text.extend(new.iter().filter(|byte| **byte != b'\r'));
         if text.ends_with(QUESTION) {
             keyboard.write_all(b"y\n")?;
+        } else if text.ends_with(WHOM_TO_NOTIFY) {
+            writeln!(keyboard, "{WEBHOOK}")?;
         }
     }
     Ok(Screen { text: String::from_utf8_lossy(&text).into_owned(), exit_code: terminal.wait()?.code() })

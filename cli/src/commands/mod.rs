@@ -184,7 +184,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Invite(args) => on_runtime(session()?, async |s| invite::run(s, args).await),
         Command::Join(args) => join::run(args, global, output),
         Command::Remove(args) => on_runtime(session()?, async |s| remove::run(s, args).await),
-        Command::Unprotect(args) => on_runtime(session()?.patient(), async |s| unprotect::run(s, args).await),
+        Command::Unprotect(args) => unprotect::run(args, global, output),
         Command::Isolate(args) => on_runtime(session()?, async |s| isolate::run(s, args).await),
         Command::Accept(args) => on_runtime(session()?, async |s| integrity::command::run(s, args).await),
         Command::Undo(args) => on_runtime(session()?, async |s| undo::run(s, args).await),

@@ -24,7 +24,7 @@ const STAND_IN: &str = r#"stand_in() {
     mkdir -p "$2" && for file in cert chain fullchain privkey; do cp --remove-destination "$1/$file.pem" "$2/" || return; done
 }"#;
 /// In the directory of a certificate: the path of certbot's directory for which it stands in.
-const STANDS_IN_FOR: &str = ".stands-in-for";
+pub(super) const STANDS_IN_FOR: &str = ".stands-in-for";
 /// In the directory of the web server's unit.
 const MOUNTS_FILE: &str = "stead-certificates.conf";
 
@@ -34,6 +34,7 @@ command -v docker > /dev/null || exit 0
 label() { docker container inspect --format "{{index .Config.Labels \"com.docker.compose.$2\"}}" "$1" 2> /dev/null | grep -v '^<no value>$'; }
 IFS='
 '
+set -f
 wanted=$1
 for id in $(docker ps --all --quiet); do
     override=$(for file in $(label "$id" project.config_files | tr , '\n'); do [ "$(head -n 1 "$file" 2> /dev/null)" != "$MARK" ] || echo "$file"; done)
@@ -42,10 +43,18 @@ for id in $(docker ps --all --quiet); do
     set -- docker compose --project-name "$project" --project-directory "$(label "$id" project.working_dir)"
     for file in $(label "$id" project.config_files | tr , '\n' | grep -vxF "$override"); do set -- "$@" --file "$file"; done
     for file in $(label "$id" project.environment_file | tr , '\n'); do set -- "$@" --env-file "$file"; done
-    [ "$wanted" != start ] || quietly "$@" up --detach --no-deps --no-build --pull never $(sed -n 's/^# Started: //p' "$override" | tr ' ' '\n')
+    [ "$wanted" != start ] || quietly "$@" up --detach --no-deps --no-build --pull never -- $(sed -n 's/^# Started: //p' "$override" | tr ' ' '\n')
     rm "$override"
     docker network prune --force --filter label=stead --filter "label=com.docker.compose.project=$project" > /dev/null
 done
+# `stead protect` may have stopped before it has made any container with its override.
+for id in $(docker ps --all --quiet); do
+    directory=$(label "$id" project.working_dir) || continue
+    for file in "$directory/compose.override.yaml" "$directory/stead.override.yaml"; do
+        [ "$(head -n 1 "$file" 2> /dev/null)" != "$MARK" ] || rm "$file"
+    done
+done
+set +f
 rmdir /var/lib/stead-containers/*/conf.d 2> /dev/null || true"#;
 
 /// Whether containers are started when their override goes.
@@ -57,8 +66,13 @@ pub enum Afterwards {
 
 /// The output of `application.sh`.
 pub async fn survey(host: &Host) -> Result<String, RemoteError> {
-    let script = format!("MARK={} STANDS_IN_FOR={STANDS_IN_FOR}\n{SURVEY_SCRIPT}", quoted(OVERRIDE_MARK));
-    host.run("read what runs there", &script, &[], LONG).await
+    host.run("read what runs there", &survey_script(), &[], LONG).await
+}
+
+/// What [`survey`] runs.
+#[must_use]
+pub fn survey_script() -> String {
+    format!("MARK={} STANDS_IN_FOR={STANDS_IN_FOR}\n{SURVEY_SCRIPT}", quoted(OVERRIDE_MARK))
 }
 
 /// Lets the agent write to these directories, which its sandbox would protect, and makes those that are missing.
@@ -85,9 +99,10 @@ pub async fn install_docker(host: &Host, packages: &[&str]) -> Result<(), Remote
     host.run("install Docker", &script, &[], LONG).await.map(drop).map_err(|error| error.advising("install Docker and its Compose plugin there, as on the first server, and run the same command again"))
 }
 
+/// Follows no link that somebody else has put into the project's directory.
 pub async fn write_override(host: &Host, path: &str, text: &str) -> Result<(), RemoteError> {
     let script = format!(
-        "set -eu; umask 022; f={}; cat > \"$f.new\"; sync \"$f.new\"; mv \"$f.new\" \"$f\"",
+        "set -eu; umask 022; f={}; rm -f \"$f.new\"; dd of=\"$f.new\" conv=excl,fsync status=none; mv -T \"$f.new\" \"$f\"",
         quoted(path)
     );
     host.run(&format!("write {path}"), &script, text.as_bytes(), SHORT).await.map(drop)
@@ -136,10 +151,18 @@ pub async fn docker(host: &Host, step: &str, commands: &[Vec<String>]) -> Result
         .map(drop)
 }
 
+/// Runs one command, given as its words. `step` completes "could not …".
+pub async fn run(host: &Host, step: &str, command: &[String]) -> Result<(), RemoteError> {
+    let script = format!("{QUIETLY}\nquietly {}", words(command.iter().map(String::as_str)));
+    host.run(step, &script, &[], LONG).await.map(drop)
+}
+
 /// Makes a network, unless it is there.
 pub async fn make_network(host: &Host, name: &str) -> Result<(), RemoteError> {
-    let script =
-        format!("docker network inspect {0} > /dev/null 2>&1 || docker network create {0}", quoted(name));
+    let script = format!(
+        "docker network inspect -- {0} > /dev/null 2>&1 || docker network create -- {0}",
+        quoted(name)
+    );
     host.run(&format!("create the network {name}"), &script, &[], SHORT).await.map(drop)
 }
 

@@ -1,5 +1,8 @@
 # Prints what runs on a server and where it keeps data, one fact on each line, with tabs between its fields. Changes nothing.
 # $MARK is the first line of stead's Compose override. A file named $STANDS_IN_FOR has the path at which a certificate is mounted.
+#
+# An application chooses the names and the content of its files. So only `say` prints, and it shows each control character as `?`.
+# Paths are passed on as `find_paths` encodes them. No program opens a database.
 set -fu
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export LC_ALL=C
@@ -7,7 +10,18 @@ tab=$(printf '\t')
 newline='
 '
 IFS=$newline
-say() { (IFS=$tab; printf '%s\n' "$*"); }
+has_control() { case $1 in *[[:cntrl:]]*) ;; *) return 1 ;; esac; }
+say() {
+    record=
+    for field; do
+        if has_control "$field"; then field=$(printf '%s' "$field" | tr '[:cntrl:]' '[?*]'); fi
+        record=$record$tab$field
+    done
+    printf '%s\n' "${record#"$tab"}"
+}
+# Runs a `find` that ends each path with a zero byte, and prints one on each line. `decode LINE` sets $decoded to that path.
+find_paths() { find "$@" 2> /dev/null | sed -z 's/\\/\\\\/g; s/\n/\\n/g; s/\t/\\t/g' | tr '\0' '\n'; }
+decode() { decoded=$(printf '%b.' "$1"); decoded=${decoded%.}; }
 tag() { while read -r line; do say "$@" "$line"; done; }
 is_packaged() { dpkg-query --search "$1" > /dev/null 2>&1; }
 is_system() {
@@ -27,43 +41,64 @@ described=$newline
 # A directory's owner, size and kind; its SQLite databases; files that only their own program can copy; and certbot's certificates.
 describe() {
     set -- "$(realpath -e -- "$1" 2> /dev/null)" "$1"
-    case $described in *"$newline$2$newline"*) return ;; esac
-    described=$described$2$newline
+    if ! has_control "$2"; then
+        case $described in *"$newline$2$newline"*) return ;; esac
+        described=$described$2$newline
+    fi
     if [ -z "$1" ] || is_system "$1" || is_system "$2"; then return; fi
     [ "$1" = "$2" ] || say link "$2" "$1"
-    code=$(find "$1" -mindepth 1 -maxdepth 1 \( -name '*.php' -o -name '*.py' -o -name package.json -o -name Gemfile -o -name .git \) | head -n 1)
-    find "$1" -xdev -name '.stead-*' -prune -o -printf '%y\t%U\t%k\t%D:%i\t%p\n' 2> /dev/null | TOP=$1 CODE=$code OPEN=$open awk -F '\t' '
-        BEGIN { OFS = FS; for (n = split(ENVIRON["OPEN"], all, " "); n > 0; n--) is_open[all[n]] = 1 }
+    code=$(find "$1" -mindepth 1 -maxdepth 1 \( -name '*.php' -o -name '*.py' -o -name package.json -o -name Gemfile -o -name .git \) -printf 1 -quit)
+    find_paths "$1" -xdev -name '.stead-*' -prune -o -printf '%y %U %k %D:%i %p\0' | OPEN=$open awk '
+        BEGIN { OFS = "\t"; for (n = split(ENVIRON["OPEN"], all, " "); n > 0; n--) is_open[all[n]] = 1 }
         NR == 1 { type = $1; owner = $2 }
-        { kb += $3; files += $1 == "f"; others += $2 != owner && $1 != "l" }
-        $1 != "f" || $5 ~ /([.](log|pid|lock)|-(wal|shm|journal))$/ { next }
-        $5 ~ /\/(PG_VERSION|ibdata1|WiredTiger|MANIFEST-[0-9]+|data[.]mdb)$|[.](bolt|rdb|aof|mv[.]db)$/ || $4 in is_open { if (n++ < 100) print "store", $5; next }
-        $5 ~ /[.](db|db3|sqlite3?|s3db)$/ { if (n++ < 100) print "maybe", $5 }
-        END { print "place", ENVIRON["TOP"], type, owner, others + 0, files + 0, kb + 0, (ENVIRON["CODE"] != "") }' |
-        while IFS=$tab read -r kind rest; do
-            if [ "$kind" != place ] && [ "$(head -c 15 -- "$rest" | tr -d '\0')" = 'SQLite format 3' ]; then
-                say sqlite "$rest" "$(stat -c %u -- "${rest%/*}")"
-            elif [ "$kind" != maybe ]; then
-                say "$kind" "$rest"
+        { kb += $3; files += $1 == "f"; others += $2 != owner && $1 != "l"; path = substr($0, index($0, "/")) }
+        $1 != "f" || path ~ /([.](log|pid|lock)|-(wal|shm|journal))$/ { next }
+        path ~ /\/(PG_VERSION|ibdata1|WiredTiger|MANIFEST-[0-9]+|data[.]mdb)$|[.](bolt|rdb|aof|mv[.]db)$/ || $4 in is_open { if (n++ < 100) print "store", path; next }
+        path ~ /[.](db|db3|sqlite3?|s3db)$/ { if (n++ < 100) print "maybe", path }
+        END { if (NR) print "place", type, owner, others + 0, files + 0, kb + 0 }' |
+        while IFS=$tab read -r kind what owner others files kb; do
+            if [ "$kind" = place ]; then say place "$1" "$what" "$owner" "$others" "$files" "$kb" "${code:-0}"; continue; fi
+            decode "$what"
+            if is_sqlite "$decoded"; then
+                say sqlite "$decoded" "$(stat -c %u -- "${decoded%/*}")"
+            elif [ "$kind" = store ]; then
+                say store "$decoded"
             fi
         done
-    for file in $(find "$1/renewal" -maxdepth 1 -name '*.conf' 2> /dev/null); do
-        names=$(openssl x509 -noout -ext subjectAltName -in "$1/live/$(basename "$file" .conf)/fullchain.pem" 2> /dev/null | grep -o 'DNS:[^, ]*' | cut -c 5-)
-        [ -z "$names" ] || say certbot "$1" "$(basename "$file" .conf)" "$(sed -n 's/^server *= *//p' "$file")" $names
+    certificates_in "$1"
+    [ -z "$code" ] || for inner in $(data_below "$1"); do decode "$inner"; describe "$decoded"; done
+}
+
+# The file's owner may have put a link or a pipe in its place by now.
+is_sqlite() { [ "$(dd if="$1" iflag=nofollow,nonblock bs=15 count=1 2> /dev/null | tr -d '\0')" = 'SQLite format 3' ]; }
+
+# Whether only root can write to each of these, and none is a link.
+belong_to_root() {
+    for owned; do [ -n "$(find "$owned" -maxdepth 0 ! -type l -uid 0 ! -perm /022 2> /dev/null)" ] || return 1; done
+}
+
+# `stead protect` writes to certbot's directories as root, and orders certificates from the CA that they name.
+certificates_in() {
+    belong_to_root "$1" "$1/renewal" "$1/live" || return 0
+    for file in $(find "$1/renewal" -maxdepth 1 -name '*.conf' ! -name '*[[:cntrl:]]*' -printf '%f\n'); do
+        live=$1/live/${file%.conf}
+        belong_to_root "$1/renewal/$file" "$live" || continue
+        names=$(openssl x509 -noout -ext subjectAltName -in "$live/fullchain.pem" 2> /dev/null | grep -o 'DNS:[^, ]*' | cut -c 5-)
+        [ -z "$names" ] || say certbot "$1" "${file%.conf}" "$(sed -n 's/^server *= *//p' "$1/renewal/$file" | head -n 1)" $names
     done
-    [ -z "$code" ] || for inner in $(data_below "$1"); do describe "$inner"; done
 }
 
 # Where code keeps what visitors upload: by the usual names, or because it belongs to another user than the code.
 data_below() {
-    find "$1" -mindepth 1 -maxdepth 4 -xdev -type d \( -name '.*' -o -name node_modules -o -name vendor -o -name '*venv' -o -name 'wp-[ai]*' \
+    find_paths "$1" -mindepth 1 -maxdepth 4 -xdev -type d \( -name '.*' -o -name node_modules -o -name vendor -o -name '*venv' -o -name 'wp-[ai]*' \
         -o -name plugins -o -name themes -o -name extensions -o -name includes -o -name cache -o -name tmp \) -prune -o \
         -type d \( -name uploads -o -name media -o -name storage -o -path "$1/data" -o -path "$1/files" -o -path "$1/images" \
-        -o ! -uid "$(stat -c %u "$1")" \) -print -prune
+        -o ! -uid "$(stat -c %u "$1")" \) -print0 -prune
 }
 
+# Its arguments are those of a `find`.
 host_names() {
-    grep -Ehs '^[^#]*(server_name|ServerName|ServerAlias)[[:space:]]|^[^#[:space:]].*[{][[:space:]]*$' -- "$@" |
+    find "$@" -exec grep -Ehs '^[^#]*(server_name|ServerName|ServerAlias)[[:space:]]|^[^#[:space:]].*[{][[:space:]]*$' -- {} + 2> /dev/null |
         grep -Eio '[*a-z0-9][-a-z0-9.]*[.][a-z]{2,}' | sort -u | tag name
 }
 
@@ -77,7 +112,9 @@ say system "$(. /etc/os-release; echo "$ID ${VERSION_ID:-}")" "$(uname -m)" "$(d
 ip -4 -o route show table all 2> /dev/null | awk '$1 ~ /^[0-9]/ { print $1 }' | tag route
 apt-mark showmanual 2> /dev/null | tag chosen
 dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' 2> /dev/null | sed -n 's/^installed //p' | tag installed
-ss -Hlntup | awk '{ pid = match($0, /pid=[0-9]+/) ? substr($0, RSTART + 4, RLENGTH - 4) : 0; print $1 "\t" $5 "\t" pid }' |
+# The name of a process may have a line end, so a line counts only if the list without names has it too.
+ss -Hlntup | KNOWN=$(ss -Hlntu | awk '{ printf "%s/%s ", $1, $5 }') awk '
+    index(" " ENVIRON["KNOWN"], " " $1 "/" $5 " ") { pid = match($0, /",pid=[0-9]+/) ? substr($0, RSTART + 6, RLENGTH - 6) : 0; print $1 "\t" $5 "\t" pid }' |
     while IFS=$tab read -r protocol at pid; do
         say listener "$protocol" "${at%:*}" "${at##*:}" "$(grep -so '[^/]*[.]service' "/proc/$pid/cgroup" | tail -n 1)"
     done
@@ -88,7 +125,8 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
     projects=$newline
     # The newest container of a project knows best how that is started.
     for id in $(docker ps --all --quiet); do
-        docker container inspect --format "container$tab{{json .}}" "$id" || continue
+        inspected=$(docker container inspect --format '{{json .}}' "$id") || continue
+        say container "$inspected"
         image=$(docker container inspect --format '{{.Config.Image}}' "$id")
         say image "$image" "$(docker image inspect --format '{{.Id}}' "$image" 2> /dev/null)"
         say program "$(docker container inspect --format '{{.Name}}' "$id")" "$(cat "/proc/$(docker container inspect --format '{{.State.Pid}}' "$id")/comm" 2> /dev/null)"
@@ -98,7 +136,7 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
         for source in $(docker container inspect --format '{{range .Mounts}}{{println .Source}}{{end}}' "$id"); do
             if is_system "$source"; then say system-path "$source"; continue; fi
             describe "$source"
-            host_names /dev/null $(find "$source" -maxdepth 2 -type f \( -name '*.conf' -o -name Caddyfile \) 2> /dev/null)
+            host_names "$source" -maxdepth 2 -type f \( -name '*.conf' -o -name Caddyfile \)
         done
         name=$(label "$id" '')
         case $newline$projects in *"$newline$name$newline"*) continue ;; esac
@@ -129,10 +167,10 @@ for unit in $(systemctl list-units --plain --no-legend --state active --type ser
     case $unit in
     nginx.service | apache2.service | caddy.service)
         directory=/etc/${unit%.service}
-        files=$(find -L "$directory" -type f ! -path '*-available/*' ! -path '*/snippets/*' ! -path '*/mods-enabled/*')
-        host_names $files
+        set -- -L "$directory" -type f ! -path '*-available/*' ! -path '*/snippets/*' ! -path '*/mods-enabled/*'
+        host_names "$@"
         uses "$unit" "$directory"
-        for path in $(grep -Ehio '(^|[;{])[[:space:]]*(root( +[*])?|alias( +/[^ ]*)?|DocumentRoot|ssl_certificate(_key)?|SSLCertificate[a-z]*File|tls( +/[^ ]*)?) +"?/[^ ;"$]*' $files |
+        for path in $(find "$@" -exec grep -Ehio '(^|[;{])[[:space:]]*(root( +[*])?|alias( +/[^ ]*)?|DocumentRoot|ssl_certificate(_key)?|SSLCertificate[a-z]*File|tls( +/[^ ]*)?) +"?/[^ ;"$]*' -- {} + |
             sed -E '/^[[:space:]]*tls /s, /,\n/,g' | sed -E '/\//!d; s/.*[ "]//; s,/+$,,; s,^/etc/letsencrypt/.*,/etc/letsencrypt,' | sort -u); do
             uses "$unit" "$path"
         done
@@ -149,29 +187,38 @@ done
 for package in $(apt-mark showmanual 2> /dev/null); do
     for path in "/etc/$package" "/etc/$package.conf" "/etc/default/$package"; do [ ! -e "$path" ] || say settings "$package" "$path"; done
 done
-for path in $(find /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty ! -name containerd 2> /dev/null
+for path in $(find_paths /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty ! -name containerd -print0
     # Each Caddy writes its other files by itself.
-    find /var/lib/caddy/.local/share/caddy/certificates -maxdepth 0 2> /dev/null
-    find /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \
+    find_paths /var/lib/caddy/.local/share/caddy/certificates -maxdepth 0 -print0
+    find_paths /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \
         -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2|caddy)[^/]*' -prune \
-        -o -type d ! -uid 0 -print -prune); do
+        -o -type d ! -uid 0 -print0 -prune); do
+    decode "$path"
+    path=$decoded
     describe "$path"
     say found "$path"
 done
 for file in $(find /etc/stead/certificates -maxdepth 2 -name "$STANDS_IN_FOR" 2> /dev/null); do say stand-in "${file%/*}" "$(cat "$file")"; done
 [ -z "$(ls -A /var/lib/php/sessions 2> /dev/null)" ] || say sessions /var/lib/php/sessions
 
-for file in $(find /var/spool/cron /etc/cron.d /etc/cron.hourly /etc/cron.daily /etc/cron.weekly /etc/cron.monthly -type f ! -name '.*' 2> /dev/null); do
-    is_packaged "$file" || ! grep -Evq '^[[:space:]]*(#|$|[A-Z_]+=)' "$file" ||
-        say cron "$file" "$(grep -Ev '^[[:space:]]*(#|$|[A-Z_]+=)' "$file" | grep -cv 'stead if-holder')"
+# `stead protect` tells whether the guard covers all of a line, also in a file of a package.
+for file in $(find_paths /var/spool/cron /etc/crontab /etc/cron.d /etc/cron.hourly /etc/cron.daily /etc/cron.weekly /etc/cron.monthly -type f ! -name '.*' -print0); do
+    decode "$file"
+    jobs=$(grep -Eav '^[[:space:]]*(#|$|[A-Z_]+=)' "$decoded" | tr '\t' ' ')
+    [ -n "$jobs" ] || continue
+    is_packaged "$decoded" || say cron "$decoded" "$(printf '%s\n' "$jobs" | grep -acv if-holder)"
+    printf '%s\n' "$jobs" | grep -a if-holder | tag cron-line "$decoded"
 done
 
 # The lines that may tell an application where its database is. Their text stays here: it may have a password.
 for path in $described $(apt-mark showmanual 2> /dev/null | grep -Ev '^(mariadb|mysql|postgresql)' | sed 's,.*,/etc/&\n/etc/&.conf,'); do
-    find "$path" -maxdepth 2 -type f -size -200k ! -name '*sample*' ! -name '*example' ! -name '*example.php' \
-        \( -name '*config*.php' -o -name '*[sS]ettings*' -o -name '*.env' -o -name 'database.yml' -o -name '*.conf' -o -name '*.toml' \) 2> /dev/null
+    find_paths "$path" -maxdepth 2 -xtype f -size -200k ! -name '*sample*' ! -name '*example' ! -name '*example.php' \
+        \( -name '*config*.php' -o -name '*[sS]ettings*' -o -name '*.env' -o -name 'database.yml' -o -name '*.conf' -o -name '*.toml' \) -print0
 done | sort -u | while read -r file; do
-    grep -EinH '^[^#;/*]*((db_?(host|server)).*(localhost|127[.]0[.]0[.]1|"")|(postgres(ql)?|mysql)://|(port|127[.]0[.]0[.]1|localhost).{1,5}(5432|3306|643[2-5]))' "$file" |
-        awk -F : '{ print "setting\t" $1 "\t" $2 "\t" ($0 ~ /[^0-9]643[2-5]([^0-9]|$)/) }'
+    decode "$file"
+    dd if="$decoded" iflag=nonblock bs=200k count=1 2> /dev/null |
+        grep -EIin '^[^#;/*]*((db_?(host|server)).*(localhost|127[.]0[.]0[.]1|"")|(postgres(ql)?|mysql)://|(port|127[.]0[.]0[.]1|localhost).{1,5}(5432|3306|643[2-5]))' |
+        awk -F : '{ print $1 "\t" (substr($0, length($1) + 1) ~ /[^0-9]643[2-5]([^0-9]|$)/) }' |
+        while IFS=$tab read -r number names_relay; do say setting "$decoded" "$number" "$names_relay"; done
 done
 say end

@@ -50,11 +50,19 @@ pub async fn take_database_port(host: &Host, spec: &DatabaseSpec) -> Result<(), 
 
 /// The command that gives the server this address again, if it has it now.
 pub async fn address_command(host: &Host, address: IpAddr) -> Result<Option<String>, RemoteError> {
-    let script = format!(
-        "ip -o address show to {address} | awk '{{ print \"ip address replace \" $4 \" dev \" $2; exit }}'"
-    );
+    let script = format!("ip -o address show to {address}");
     let said = host.run("look for the endpoint's address", &script, &[], WITHIN).await?;
-    Ok(Some(said.trim().to_owned()).filter(|command| !command.is_empty()))
+    Ok(command_for(address, &said))
+}
+
+/// The operator is told to use this command too, so the server's word becomes no more than a number and a name.
+fn command_for(address: IpAddr, shown: &str) -> Option<String> {
+    let [_, device, _, network, ..] = Vec::from_iter(shown.split_whitespace())[..] else { return None };
+    let host_bits = if address.is_ipv4() { 32 } else { 128 };
+    let bits: u8 = network.split_once('/').map_or(Ok(host_bits), |(_, bits)| bits.parse()).ok()?;
+    let is_plain = device.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+    let device = if is_plain { device.into() } else { quoted(device) };
+    Some(format!("ip address replace {address}/{bits} dev {device}"))
 }
 
 /// Runs the result of [`address_command`].
@@ -87,10 +95,24 @@ fn functions(installation: &Installation) -> String {
         },
         Installation::Directory { data, .. } => postgres(&format!("PGDATA={} sh -c", quoted(data))),
         Installation::Bridged(bridged) if installation.engine() == Engine::MariaDb => {
-            format!("is_released() {{ [ ! -e {}/conf.d/stead.cnf ]; }}", bridged.directory())
+            format!("is_released() {{ [ ! -e {}/conf.d/stead.cnf ]; }}", quoted(&bridged.directory()))
         }
         Installation::Container(name) | Installation::Bridged(Bridged { container: name, .. }) => {
             postgres(&format!("docker exec {} sh -c", quoted(name)))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_servers_answer_adds_nothing_to_the_command_for_an_address() {
+        let command = |shown| command_for([192, 0, 2, 9].into(), shown);
+        let plain = "ip address replace 192.0.2.9/24 dev eth0";
+        assert_eq!(command("2: eth0    inet 192.0.2.9/24 scope global eth0").as_deref(), Some(plain));
+        assert!(command("2: a;id inet 192.0.2.9/24").unwrap().ends_with(" dev 'a;id'"));
+        assert_eq!([command("2: eth0 inet 192.0.2.9/24;id"), command("")], [None, None]);
     }
 }

@@ -10,6 +10,7 @@
 //! Deliberately absent: the mesh's genesis, site and operators. The CLI decides those.
 
 pub mod application;
+pub mod dependents;
 pub mod leaving;
 pub mod program;
 pub mod ssh;

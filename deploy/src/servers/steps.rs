@@ -19,6 +19,7 @@ const UPLOAD: Duration = Duration::from_secs(600);
 const START: Duration = Duration::from_secs(100);
 /// The cleanup script of the Debian package.
 const CLEANUP_SCRIPT: &str = include_str!("../../package/scripts/postrm");
+const PACKAGED_PROGRAM: &str = "/usr/bin/stead";
 const AUTHORIZE_SCRIPT: &str = include_str!("authorize.sh");
 
 /// Whether a step changed anything.
@@ -182,13 +183,19 @@ pub async fn wipe(host: &Host) -> Result<(), RemoteError> {
     host.run("remove stead from the server", &script, &[], SHORT).await.map(drop)
 }
 
-/// The same, but keeps certificates, configuration files and passwords of backups. It also purges Debian's package.
-pub async fn uninstall(host: &Host) -> Result<(), RemoteError> {
+/// The same, but keeps certificates, configuration files and passwords of backups. It also purges Debian's package. A `substitute` is a
+/// script that takes the place of the program.
+pub async fn uninstall(host: &Host, substitute: Option<&str>) -> Result<(), RemoteError> {
     let script = format!(
-        "if [ ! -e {UNIT} ] && dpkg --status stead > /dev/null 2>&1; then exec dpkg --purge stead; fi\n{}\nrm -f {PROGRAM}",
+        "set -eu; substitute=$(cat); program={PROGRAM}\n\
+         if [ ! -e {UNIT} ] && dpkg --status stead > /dev/null 2>&1; then dpkg --purge stead; program={PACKAGED_PROGRAM}; else\n{}\nfi\n\
+         if [ -z \"$substitute\" ]; then rm -f $program; exit; fi\n\
+         printf '%s\\n' \"$substitute\" > $program.new; chmod 755 $program.new; sync $program.new; mv -f $program.new $program",
         purge_script()
     );
-    host.run("remove stead from the server", &script, &[], START).await.map(drop)
+    host.run("remove stead from the server", &script, substitute.unwrap_or_default().as_bytes(), START)
+        .await
+        .map(drop)
 }
 
 fn purge_script() -> String {
@@ -244,6 +251,7 @@ pub async fn upgrade(host: &Host, program: &File<'_>, unit_hash: &str) -> Result
 /// Restores the previous binary, whose SHA-256 is `before`, and restarts the agent. Does nothing if that
 /// binary is already installed.
 pub async fn roll_back_binary(host: &Host, before: &str) -> Result<(), RemoteError> {
+    let before = quoted(before);
     let script = format!(
         "set -eu; rm -f {PROGRAM_NEW} {UNIT_NEW}\n\
          sum() {{ sha256sum < \"$1\" | cut -d ' ' -f 1; }}\n\

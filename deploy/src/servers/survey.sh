@@ -1,7 +1,7 @@
 # Prints facts about a server as `key=value` lines. Changes nothing.
 set -u
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-say() { printf '%s=%s\n' "$1" "$2"; }
+say() { printf '%s=%s\n' "$1" "$(printf '%s' "$2" | tr '[:cntrl:]' '[ *]')"; }
 free_kb() { df -Pk "$1" 2>/dev/null | tail -n 1 | awk '{ print $4 }'; }
 hash() { sha256sum "$1" 2>/dev/null | cut -d ' ' -f 1; }
 say system "$(uname -s)"

@@ -245,9 +245,15 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     ),
     on_trixie(
         "protect-interrupted",
-        "Ctrl-C or a lost connection in each step of `stead protect`",
+        "Ctrl-C, a lost connection and an edited site.toml in each step of `stead protect`",
         cases::COMPOSE_BLOG_IMAGES,
-        |world| protect::interrupt(world, &cases::COMPOSE_BLOG),
+        |world| protect::interrupted::interrupt(world, &cases::COMPOSE_BLOG),
+    ),
+    on_trixie(
+        "protect-undone",
+        "`stead unprotect` after Ctrl-C in each later step of `stead protect`",
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::interrupted::undo(world, &cases::COMPOSE_BLOG),
     ),
     on_trixie(
         "protect-replaced",

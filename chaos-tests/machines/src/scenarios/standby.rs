@@ -188,6 +188,8 @@ fn ready_to_leave(
         .run(&format!("runuser -u www-data -- cp /etc/hostname {}/first.txt", site.uploads))?;
     laptop.write_site()?;
     laptop.extend_site(sections)?;
+    super::outages::listen_for_notifications(&laptop)?;
+    laptop.extend_site(&format!("[notify.me]\nwebhook = '{}'\n", crate::terminal::WEBHOOK))?;
     laptop.enter(DEPLOY)?;
     let said = laptop.try_to_enter(AWAY)?.text;
     ensure!(

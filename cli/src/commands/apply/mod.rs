@@ -4,6 +4,7 @@ mod data;
 mod servers;
 
 use super::shared::change::{confirm, done, failure, finish, submit};
+use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, block_on, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
@@ -126,6 +127,11 @@ pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<
     Ok(exit)
 }
 
+/// Whether the mesh would take the file as a new version.
+pub(super) fn would_change(state: &State, file: &SiteFile) -> Result<bool, Failure> {
+    Ok(differs(state, &fitted(state, file)?))
+}
+
 async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
     session.submitter()?;
     let answers = session.ask().await;
@@ -162,6 +168,9 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     servers.deliver(session, args).await;
     servers.print_next_steps();
     firewall_trial::run(session, &answers, state, &file.site, args.yes).await?;
+    if let Some(context) = session.context_file() {
+        Begun::forget(context)?;
+    }
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
         Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),

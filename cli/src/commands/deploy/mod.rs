@@ -26,6 +26,7 @@ mod upgrader;
 
 use super::init::first_file;
 use super::shared::change::confirm;
+use super::shared::servers::begun::Begun;
 use super::shared::servers::checks::{DryRuns, Present};
 use super::shared::servers::destinations;
 use super::shared::servers::supplies::{NFT, Packages, Supplies};
@@ -194,6 +195,13 @@ impl Deployment<'_> {
         }
         if asks && !todo.is_empty() {
             confirm(&format!("Planned changes:\n  {}", todo.join("\n  ")), args.yes).await?;
+        }
+        if prepared
+            .pending
+            .as_ref()
+            .is_some_and(|file| !file.text.starts_with(view::unfinished::PROTECT_SITE))
+        {
+            Begun::forget(&context_file(&self.directory))?;
         }
         let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
         let reached = Vec::from_iter(self.servers.iter().map(Server::reached));

@@ -265,6 +265,14 @@ async fn next_steps(
     let (site, mut steps) = (&state.site, supplies.next_steps());
     let serving =
         servers.iter().filter(|server| server.target.role.serves()).map(|server| &server.target.name);
+    for Target { name, .. } in servers.iter().map(|server| &server.target) {
+        if site.tokens.as_ref().is_some_and(|tokens| tokens.addresses.contains_key(name)) {
+            note(&format!(
+                "note: visitors of {name} are sent to addresses.{name} under [tokens]. If the new server has another address, change it \
+                 in site.toml, and run `stead apply`."
+            ));
+        }
+    }
     for name in serving.clone() {
         let lacks = |(_, on): &(&Name, &Vec<Name>)| !on.contains(name);
         let databases = site.databases.iter().map(|(data, spec)| (data, &spec.on));

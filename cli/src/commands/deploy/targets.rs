@@ -66,6 +66,13 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
     Ok(targets)
 }
 
+/// The address with which a server at this destination joins the roster, if this machine can tell.
+pub(crate) async fn ip_of(ssh: &Ssh, destination: &str) -> Option<IpAddr> {
+    let address = with_port(&ssh.hostname(destination).await.ok()?);
+    let at = address.parse().ok().or(resolve(&address).await)?;
+    Some(at.ip().to_canonical())
+}
+
 /// Reads `[NAME=]DESTINATION`.
 pub(crate) fn name_and_destination(text: &str) -> Result<(Name, String), Failure> {
     let (given, destination) = text.split_once('=').map_or((None, text), |(name, rest)| (Some(name), rest));

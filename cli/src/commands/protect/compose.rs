@@ -96,6 +96,13 @@ pub(super) struct Mounted {
     pub(super) destination: String,
 }
 
+/// Whether a service's name can stand in a comment, and cannot be taken for an option.
+pub(super) fn is_plain_name(name: &str) -> bool {
+    !name.is_empty()
+        && !name.starts_with('-')
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
+}
+
 impl Project {
     pub(super) fn new(
         name: &str,

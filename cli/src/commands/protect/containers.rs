@@ -1,6 +1,6 @@
 //! Adds a server's containers to the plan.
 
-use super::compose::{Config, Container, Mount, Project, Service};
+use super::compose::{Config, Container, Mount, Project, Service, is_plain_name};
 use super::images::{Kind, kind_of};
 use super::plan::{Fate, Job, Plan, Purpose};
 use super::redis::{self, Saving};
@@ -68,6 +68,9 @@ fn add_project(
 ) {
     let mut parts = Vec::new();
     for (name, service) in &config.services {
+        if !is_plain_name(name) {
+            plan.obstacles.push(format!("Name the service {name:?} with letters, digits and . _ - only."));
+        }
         let container = survey.containers_of(project, name).max_by_key(|container| container.is_running());
         // One without a container, among others that have one, is of a profile that is not in use.
         if container.is_some() || survey.containers.is_empty() {

@@ -18,16 +18,22 @@ mod overrides;
 mod plan;
 mod questions;
 mod redis;
+mod replacement;
 mod runner;
+mod sharing;
+mod signed;
 mod site_text;
 mod stages;
 mod steps;
 mod survey;
+#[cfg(all(test, target_os = "linux"))]
+mod survey_tests;
 #[cfg(test)]
 mod tests;
 
-use super::deploy::targets::{context_file, default_directory, name_and_destination};
+use super::deploy::targets::{context_file, default_directory, ip_of, name_and_destination};
 use super::shared::change::confirm;
+use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, ms, settled_state};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
@@ -41,11 +47,13 @@ use output::{Protected, Shown};
 use overrides::Managed;
 use plan::{Fate, Plan};
 use runner::{AGAIN, Runner};
-use site_text::{HEADER, TOKEN_FILE};
+use site_text::{HEADER, TOKEN_FILE, WEBHOOK_FILE};
 use stages::Stage;
 use std::path::PathBuf;
 use std::time::Instant;
 use stead_deploy::servers::{self, Host, Ssh, application};
+use stead_node::base::replace;
+use stead_proto::state::State;
 use steps::{Server, Steps};
 use survey::Survey;
 
@@ -60,11 +68,11 @@ It reads what runs on the server, and shows every place that holds data: how ste
 yes it writes site.toml, installs stead, copies the code and the data to the empty standby, proves a backup, adds the standby to the
 domain, and runs a drill. It edits none of your files. Containers are restarted once.
 
-Save the token of your DNS service as dns.token first. If the command is interrupted, the site keeps running: run it again.
-`stead unprotect` undoes it.
+Save the token of your DNS service as dns.token first. If the command is interrupted, the site keeps running: run it again, also
+after a change of site.toml. `stead unprotect` undoes it, wherever it has stopped.
 
-The exit code is 0 if the site can be left alone, and 3 if something is left for you to do. With --check it is 0 if everything would be
-covered.
+The exit code is 0 if the site can be left alone, and 3 if something is left for you to do, such as naming whom to notify. With --check
+it is 0 if everything would be covered.
 
 Examples:
   stead protect root@old --check      # what would I lose today? Changes nothing
@@ -99,7 +107,7 @@ pub(super) struct ProtectArgs {
     /// For rfc2136, the primary name server
     #[arg(long, value_name = "ADDRESS")]
     dns_server: Option<String>,
-    /// A webhook for notifications, such as a topic at ntfy.sh
+    /// A webhook for notifications, such as a topic at ntfy.sh; saved as notify.url [default: ask, or nobody]
     #[arg(long, value_name = "URL")]
     notify: Option<String>,
     /// A Compose service or a unit whose data the site can lose, such as a Redis
@@ -166,19 +174,35 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
     let goal = args.witness.as_deref().map_or(Goal::Replace, |witness| Goal::Protect { witness });
     let file = match goal {
         Goal::Protect { witness } => site_file(args, [&first, standby], witness, context.exists()).await?,
-        Goal::Replace => site_to_keep(args, [&first, standby], &mesh).await?,
+        Goal::Replace if context.exists() => {
+            replacement::site_to_keep(args, [&first, standby], &open()?).await?
+        }
+        Goal::Replace => return Err(replacement::without_mesh()),
     };
+    if let Goal::Protect { witness } = goal
+        && !context.exists()
+    {
+        let [kept, standby] =
+            [&first, standby].map(|server| (server.name.clone(), server.host.destination().into()));
+        Begun { kept, standby, witness: name_and_destination(witness)? }.record(&context)?;
+    }
     let variables = [("STEAD_CONTEXT", context.to_string_lossy().into()), ("STEAD_SSH", args.ssh.clone())];
     let steps =
         Steps { goal, first: &first, standby, file: &file, path: &args.site, runner: Runner::new(variables) };
     let words = deploy_arguments(args, goal);
     let ready = steps.runner.until_ctrl_c(steps.take_all(&words, reached, open)).await?;
     let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
+    let notifies = !file.site.notify.is_empty();
     output.document(
-        &Protected { site, finished: ready.is_some(), ready: ready == Some(true), took_ms },
+        &Protected { site, finished: ready.is_some(), ready: ready == Some(true), notifies, took_ms },
         Protected::render,
     )?;
     Ok(if ready == Some(true) { Exit::Ok } else { Exit::Degraded })
+}
+
+/// Whether `stead protect` has made this mesh, or is still at it.
+pub(super) fn has_made(state: &State) -> bool {
+    Stage::of(state).is_ok_and(|stage| stage.is_some())
 }
 
 fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Vec<String> {
@@ -213,6 +237,7 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
     })?;
     let ssh = Ssh::new(&args.ssh)
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
+    let address = ip_of(&ssh, &destination).await;
     let reading = async {
         let mut host = Host::connect(ssh, &destination).await?;
         let system = servers::Survey::of(&host).await?;
@@ -224,7 +249,7 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
     let read = progress::during(&format!("reading what runs on {destination}"), reading).await;
     let (host, said, runs_stead) =
         read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
-    Ok(Server { name, host, runs_stead, survey: Survey::parse(&said)? })
+    Ok(Server { name, host, address, runs_stead, survey: Survey::parse(&said)? })
 }
 
 fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
@@ -249,15 +274,7 @@ fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Pla
 /// Why a server cannot be the standby.
 fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
     let mut reasons = Vec::new();
-    let used = plan_for(standby, None, &[]);
-    if let Some(what) = used
-        .places
-        .iter()
-        .find(|place| place.fate.is_backed_up())
-        .map(|place| place.path.clone())
-        .or(used.ports.first().map(|port| format!("a server on port {port}")))
-        .or(standby.containers.first().map(|container| format!("the container {}", container.name())))
-    {
+    if let Some(what) = in_use_by(standby) {
         reasons.push(format!("The standby is not empty: it has {what}. Use a fresh server."));
     }
     let needs_system = !plan.release.units.is_empty()
@@ -284,6 +301,14 @@ fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
     reasons
 }
 
+/// The first sign that a server has a site.
+fn in_use_by(survey: &Survey) -> Option<String> {
+    let plan = plan_for(survey, None, &[]);
+    let data = plan.places.iter().find(|place| place.fate.is_backed_up()).map(|place| place.path.clone());
+    data.or(plan.ports.first().map(|port| format!("a server on port {port}")))
+        .or(survey.containers.first().map(|container| format!("the container {}", container.name())))
+}
+
 fn stage_of(mesh: &Agreement<'_>) -> Result<Option<Stage>, Failure> {
     // A deployment may have ended before the agents were started.
     if mesh.state().is_none() {
@@ -292,47 +317,6 @@ fn stage_of(mesh: &Agreement<'_>) -> Result<Option<Stage>, Failure> {
     Stage::of(settled_state(mesh)?).map_err(|()| {
         Failure::Usage("this machine has a mesh that `stead protect` has not made. Change it with `stead apply`, or choose another --out".into())
     })
-}
-
-/// For --replace: the operator's file, once he has agreed to give the old server up.
-async fn site_to_keep(
-    args: &ProtectArgs,
-    [first, standby]: [&Server; 2],
-    mesh: &Agreement<'_>,
-) -> Result<SiteFile, Failure> {
-    let refused = |why: String| Err(Failure::Usage(format!("{why}. Nothing was changed.")));
-    if stage_of(mesh)? != Some(Stage::Whole) {
-        return refused("--replace needs a mesh that answers, and that `stead protect` has finished".into());
-    }
-    let (file, state) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, settled_state(mesh)?);
-    let holder = state.site.endpoints.keys().find_map(|name| mesh.holding(name).holder);
-    if file.site != state.site {
-        return refused(format!(
-            "the mesh has another site than {}: see `stead site show`",
-            args.site.display()
-        ));
-    }
-    if holder.map(|holder| state.name_of(holder)).as_deref() != Some(first.name.as_str()) {
-        return refused(format!("{} does not serve the site. Name the holder first", first.name));
-    }
-    let specs = state.site.databases.values().map(|spec| &spec.on);
-    if !specs.chain(state.site.files.values().map(|spec| &spec.on)).all(|on| on.contains(&standby.name)) {
-        return refused(format!(
-            "the site has no server {}. Write the lost one's name, as in NAME=DESTINATION",
-            standby.name
-        ));
-    }
-    let plan = plan_for(&first.survey, None, &[]);
-    // An interrupted run has begun to fill it.
-    if let Some(reason) = unfit(&plan, &first.survey, &standby.survey).first().filter(|_| !standby.runs_stead)
-    {
-        return refused(reason.trim_end_matches('.').into());
-    }
-    let question = format!(
-        "The old {} will be removed for good, and the new one gets the site from {}. Visitors wait during the drill.",
-        standby.name, first.name
-    );
-    confirm(&question, args.yes).await.map(|()| file)
 }
 
 /// The file of an earlier run, or else a new one to which the operator has agreed.
@@ -351,7 +335,7 @@ async fn site_file(
             )));
         }
         note(&format!("Going on with {shown}."));
-        return Ok(file);
+        return with_recipient(args, file);
     }
     if has_mesh {
         return Err(Failure::Usage(format!(
@@ -373,6 +357,8 @@ async fn site_file(
     }
     let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
     let mut choices = questions::choices(args, &plan, names).await?;
+    choices.addresses =
+        [first, standby].iter().filter_map(|server| Some((server.name.clone(), server.address?))).collect();
     let parse = |choices: &_| {
         SiteFile::parse(&shown.to_string(), &site_text::write(&plan, choices)).map_err(Failure::Problems)
     };
@@ -396,6 +382,9 @@ async fn site_file(
         standby.name
     );
     confirm(&question, args.yes).await?;
+    if let Some(url) = &choices.webhook {
+        write_webhook(path, url)?;
+    }
     write_password(&path.with_file_name(PASSWORD_FILE))
         .and_then(|()| file::replace(path, file.text.as_bytes()))
         .map_err(|error| {
@@ -404,16 +393,30 @@ async fn site_file(
     Ok(file)
 }
 
+/// A later run may name the recipient that the first one lacked.
+fn with_recipient(args: &ProtectArgs, file: SiteFile) -> Result<SiteFile, Failure> {
+    let Some(url) = args.notify.as_ref().filter(|_| file.site.notify.is_empty()) else { return Ok(file) };
+    questions::check_webhook(url)?;
+    let (shown, text) = (args.site.display().to_string(), file.text + &site_text::notify_section(url));
+    let file = SiteFile::parse(&shown, &text).map_err(Failure::Problems)?;
+    write_webhook(&args.site, url)?;
+    file::replace(&args.site, text.as_bytes())
+        .map_err(|error| Failure::Failed(format!("cannot write {shown}: {error}")))?;
+    Ok(file)
+}
+
+fn write_webhook(site: &std::path::Path, url: &str) -> Result<(), Failure> {
+    let path = site.with_file_name(WEBHOOK_FILE);
+    replace::file(&path, replace::PRIVATE, format!("{url}\n").as_bytes())
+        .map_err(|error| Failure::Failed(format!("cannot write {}: {error}. {AGAIN}", path.display())))
+}
+
 /// Keeps one that is there.
 fn write_password(path: &std::path::Path) -> std::io::Result<()> {
     let mut secret = zeroize::Zeroizing::new([0; 32]);
     if !path.exists() {
         stead_node::base::random::fill(&mut *secret)?;
-        stead_node::base::replace::file(
-            path,
-            stead_node::base::replace::PRIVATE,
-            format!("{}\n", hex(&*secret)).as_bytes(),
-        )?;
+        replace::file(path, replace::PRIVATE, format!("{}\n", hex(&*secret)).as_bytes())?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::plan::{Fate, Job, Plan, Purpose};
 use super::redis;
 use super::survey::{Survey, Unit};
+use stead_proto::cron::GUARDED_FORM;
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_within;
@@ -175,7 +176,10 @@ fn add_scheduled(plan: &mut Plan, survey: &Survey) {
         if *unguarded == 0 && path.starts_with("/etc/cron.d/") {
             plan.add(path, "cron", Fate::Release);
         } else {
-            let why = "its jobs stay on this server. Move them to /etc/cron.d, each after `/usr/local/bin/stead if-holder --`";
+            let why = format!(
+                "its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as {GUARDED_FORM}. \
+                 No &&, ;, | or > may stand outside"
+            );
             plan.leave(path, "cron", why);
         }
     }

@@ -49,6 +49,8 @@ pub(super) struct Protected {
     pub(super) finished: bool,
     /// Whether `stead away 3w` says yes.
     pub(super) ready: bool,
+    /// Whether the site names somebody to notify.
+    pub(super) notifies: bool,
     pub(super) took_ms: u64,
 }
 
@@ -139,13 +141,20 @@ impl Shown {
 
 impl Protected {
     pub(super) fn render(&self) -> String {
-        let Self { site, finished, ready, took_ms } = self;
+        let Self { site, finished, ready, notifies, took_ms } = self;
         if !finished {
             return "The site runs, but is not protected yet.\n".into();
         }
         let left = if *ready { "" } else { " Fix what `stead away` lists above before you leave." };
+        let nobody = if *notifies {
+            String::new()
+        } else {
+            format!(
+                "Nobody is notified when something fails. Add a [notify.NAME] to {site}, and run `stead apply {site}`.\n"
+            )
+        };
         format!(
-            "\nThe site is on two servers and backed up, and a drill has passed. That took {}.{left}\n\
+            "\nThe site is on two servers and backed up, and a drill has passed. That took {}.{left}\n{nobody}\
              Keep {site}, backup.password and ~/.config/stead, with a copy elsewhere. Run `stead sync` after each deployment.\n",
             crate::words::span(*took_ms)
         )

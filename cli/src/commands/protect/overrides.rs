@@ -3,7 +3,7 @@
 //! It follows from site.toml, so it fits a file that the operator has edited.
 
 use super::certbot::Served;
-use super::compose::{Config, Project, Service};
+use super::compose::{Config, Project, Service, is_plain_name};
 use super::survey::Survey;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -30,7 +30,8 @@ impl<'a> Managed<'a> {
     pub(super) fn all(survey: &'a Survey, site: &'a Site) -> Vec<Self> {
         let of = |project: &'a Project| {
             let service_of = |name: &str| {
-                survey.containers.iter().find(|container| container.name() == name)?.service_in(&project.name)
+                let container = survey.containers.iter().find(|container| container.name() == name)?;
+                container.service_in(&project.name).filter(|service| is_plain_name(service))
             };
             let database =
                 |(name, spec): (&'a Name, &'a stead_proto::features::database::spec::DatabaseSpec)| {
@@ -57,7 +58,7 @@ impl<'a> Managed<'a> {
         self.databases.iter().map(|(service, ..)| *service).chain(self.jobs.iter().copied())
     }
 
-    /// Every value is JSON, which YAML reads too.
+    /// Every value is JSON, which YAML reads too. The comment has only plain names.
     pub(super) fn text(&self) -> String {
         let mut text =
             format!("{OVERRIDE_MARK}\n# Started: {}\nservices:\n", Vec::from_iter(self.services()).join(" "));

@@ -4,10 +4,10 @@
 //! What stead does not know how to copy is named as not covered.
 
 use super::certbot::Served;
+use super::sharing;
 use super::survey::{Lineage, Survey};
 use std::collections::BTreeSet;
 use stead_proto::features::database::spec::{Engine, Installation};
-use stead_proto::features::files::spec::may_belong_to_root;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX};
@@ -142,9 +142,9 @@ impl Plan {
             (Some(facts), None) if facts.owner == 0 && facts.has_other_owners => Fate::Uncovered(
                 "it belongs to root and has files of other users, whose owner a copy would lose".into(),
             ),
-            (facts, None) => {
-                shared(path, facts.map(|facts| facts.owner), |is_of_root| Fate::Directory { is_of_root })
-            }
+            (facts, None) => shared(survey, [path, path], facts.map(|facts| facts.owner), |is_of_root| {
+                Fate::Directory { is_of_root }
+            }),
         };
         let is_covered = !matches!(fate, Fate::Uncovered(_));
         let databases = Vec::from_iter(
@@ -156,7 +156,8 @@ impl Plan {
         self.add(path, user, fate);
         for (file, owner) in databases {
             let directory = file.rsplit_once('/').unwrap_or_default().0;
-            let fate = shared(directory, Some(*owner), |is_of_root| Fate::Sqlite { is_of_root });
+            let fate =
+                shared(survey, [file, directory], Some(*owner), |is_of_root| Fate::Sqlite { is_of_root });
             self.add(
                 file,
                 user,
@@ -251,9 +252,9 @@ impl Fate {
     }
 }
 
-fn shared(directory: &str, owner: Option<u32>, fate: fn(bool) -> Fate) -> Fate {
-    if owner == Some(0) && !may_belong_to_root(directory) {
-        return Fate::Uncovered("it belongs to root, and another server must not write there".into());
+fn shared(survey: &Survey, [path, directory]: [&str; 2], owner: Option<u32>, fate: fn(bool) -> Fate) -> Fate {
+    if let Some(why) = sharing::refusal(survey, path, directory, owner) {
+        return Fate::Uncovered(why.into());
     }
     fate(owner == Some(0))
 }

@@ -6,11 +6,12 @@ use super::plan::Plan;
 use super::site_text::Choices;
 use crate::exit::Failure;
 use crate::output::note;
+use crate::site_file::{SiteFile, toml_text};
 use crate::words::terminal_safe;
 use std::io::IsTerminal as _;
 use stead_deploy::servers::ssh::quoted;
 
-/// Without `reload`.
+/// Without `addresses` and `reload`.
 pub(super) async fn choices(
     args: &ProtectArgs,
     plan: &Plan,
@@ -48,8 +49,38 @@ pub(super) async fn choices(
         }
     };
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
-    let (dns_server, webhook) = (args.dns_server.clone(), args.notify.clone());
-    Ok(Choices { servers, domains, dns: dns.to_lowercase(), zone, dns_server, webhook, reload: Vec::new() })
+    Ok(Choices {
+        servers,
+        addresses: [].into(),
+        domains,
+        dns: dns.to_lowercase(),
+        zone,
+        dns_server: args.dns_server.clone(),
+        webhook: webhook(args).await?,
+        reload: Vec::new(),
+    })
+}
+
+/// The one question that may stay without an answer.
+async fn webhook(args: &ProtectArgs) -> Result<Option<String>, Failure> {
+    let question = "Whom should stead notify? Type the URL of a webhook, such as https://ntfy.sh/YOUR-SECRET-TOPIC, or nothing for nobody.";
+    let webhook = match &args.notify {
+        Some(url) => Some(url.clone()),
+        None => answer(args, question).await,
+    };
+    match &webhook {
+        Some(url) => check_webhook(url)?,
+        None => note(
+            "warning: nobody will be notified when something fails, so `stead away` will say no. --notify URL names a recipient.",
+        ),
+    }
+    Ok(webhook)
+}
+
+/// site.toml names only the file, so its own check never sees the URL.
+pub(super) fn check_webhook(url: &str) -> Result<(), Failure> {
+    let section = format!("[notify.me]\nwebhook = {}\n", toml_text::quoted(url));
+    SiteFile::parse("--notify", &section).map(drop).map_err(Failure::Problems)
 }
 
 /// The command that makes the containers of a new release, and starts none.
@@ -78,21 +109,26 @@ fn zone_of(host: &str) -> String {
 
 async fn ask(args: &ProtectArgs, question: &str, flag: &str) -> Result<String, Failure> {
     let unanswered = || Failure::Usage(format!("{question} Add {flag}. Nothing was changed."));
+    answer(args, question).await.ok_or_else(unanswered)
+}
+
+async fn answer(args: &ProtectArgs, question: &str) -> Option<String> {
     if args.yes || !std::io::stdin().is_terminal() {
-        return Err(unanswered());
+        return None;
     }
     note(question);
     let line = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()?.ok()).await;
-    line.ok()
-        .flatten()
-        .map(|line| line.trim().to_owned())
-        .filter(|line| !line.is_empty())
-        .ok_or_else(unanswered)
+    line.ok().flatten().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_webhook_is_checked_although_it_goes_into_a_file() {
+        assert!(check_webhook("https://ntfy.sh/topic").is_ok() && check_webhook("me@example.org").is_err());
+    }
 
     #[test]
     fn the_zone_is_the_registered_domain() {

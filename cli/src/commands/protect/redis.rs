@@ -2,9 +2,9 @@
 
 use super::compose::Service;
 use super::plan::{Fate, Plan};
+use super::sharing;
 use super::survey::Survey;
 use serde_json::Value;
-use stead_proto::features::files::spec::may_belong_to_root;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_plain_path;
 
@@ -57,8 +57,11 @@ impl Saving {
 pub(super) fn fate(plan: &mut Plan, survey: &Survey, name: &str, path: &str, job: JobTarget) -> Fate {
     let facts = survey.places.get(path);
     let is_of_root = facts.is_some_and(|facts| facts.owner == 0);
-    if !is_plain_path(path) || (is_of_root && !may_belong_to_root(path)) {
+    if !is_plain_path(path) {
         return uncovered(name, "stead cannot share its directory");
+    }
+    if let Some(why) = sharing::refusal(survey, path, path, facts.map(|facts| facts.owner)) {
+        return uncovered(name, why);
     }
     if facts.is_some_and(|facts| facts.has_other_owners && !is_of_root) {
         return uncovered(name, "its files do not belong to the owner of their directory");

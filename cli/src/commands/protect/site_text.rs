@@ -3,9 +3,11 @@
 use super::certbot::Served;
 use super::plan::{Fate, Plan};
 use crate::features::database::section::keys_of;
-use crate::site_file::toml_text::{Lines, list, quoted};
-use std::collections::BTreeSet;
+use crate::site_file::toml_text::{Lines, key, list, quoted};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::id::Name;
 use stead_proto::limits::NAME_BYTES_MAX;
 use stead_proto::site::values::is_within;
 use stead_proto::site::{Reload, dns};
@@ -14,6 +16,8 @@ use stead_proto::site::{Reload, dns};
 pub(super) const HEADER: &str = "# Written by `stead protect`. After a change, run `stead apply` with this file. See docs/site-toml.md.\n";
 pub(super) const ENDPOINT: &str = "www";
 pub(super) const TOKEN_FILE: &str = "dns.token";
+/// The URL is a secret, and every server and operator can read the site.
+pub(super) const WEBHOOK_FILE: &str = "notify.url";
 const FIRST_DATABASE_PORT: u16 = 6_432;
 
 /// What a plan does not know.
@@ -21,6 +25,8 @@ const FIRST_DATABASE_PORT: u16 = 6_432;
 pub(super) struct Choices {
     /// The first server, the standby and the witness.
     pub(super) servers: [String; 3],
+    /// Where visitors reach the first two, as far as this machine knows.
+    pub(super) addresses: BTreeMap<Name, IpAddr>,
     /// The main one first.
     pub(super) domains: Vec<String>,
     pub(super) dns: String,
@@ -49,18 +55,14 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         "tokens",
         &[("on", quoted(witness))],
     );
+    if !choices.addresses.is_empty() {
+        text.text += "# The domain points only to these. Change them if a server gets another address.\n";
+    }
+    text.text.extend(choices.addresses.iter().map(|(name, address)| address_line(name, *address) + "\n"));
     text.certificates(plan, choices);
     text.data(plan, choices);
     text.release(plan, choices);
-    if let Some(webhook) = &choices.webhook {
-        let style =
-            ["ntfy", "slack", "discord"].into_iter().find(|style| webhook.contains(style)).unwrap_or("json");
-        text.section(
-            "Who hears of incidents.",
-            "notify.me",
-            &[("webhook", quoted(webhook)), ("style", quoted(style))],
-        );
-    }
+    text.text.extend(choices.webhook.as_deref().map(notify_section));
     if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
         text.section("", "watch", &[("ssh_port", port.to_string())]);
     }
@@ -72,6 +74,29 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         &[("allow", allow)],
     );
     text.text
+}
+
+pub(super) fn notify_section(webhook: &str) -> String {
+    let style =
+        ["ntfy", "slack", "discord"].into_iter().find(|style| webhook.contains(style)).unwrap_or("json");
+    let keys = [("webhook_file", quoted(&format!("/etc/stead/{WEBHOOK_FILE}"))), ("style", quoted(style))];
+    let mut text = Text::default();
+    text.section("Who hears of incidents.", "notify.me", &keys);
+    text.text
+}
+
+/// The text with another address in the server's line under `[tokens]`.
+pub(super) fn with_address(text: &str, server: &Name, address: IpAddr) -> String {
+    let own_key = format!("addresses.{}", key(server));
+    let changed = |line: &str| match line.split_once('=') {
+        Some((key, _)) if key.trim() == own_key => address_line(server, address) + "\n",
+        Some(_) | None => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(changed).collect()
+}
+
+fn address_line(server: &Name, address: IpAddr) -> String {
+    format!("addresses.{} = {}", key(server), list(&[address.to_string()]))
 }
 
 /// The DNS token is for one zone.

@@ -21,12 +21,14 @@ pub(super) enum Stage {
     Databases,
     /// All but the firewall, forwarding, and the watch on system files.
     Standby,
+    /// The same, once the operator has been told to point the application to the relay.
+    Relay,
     /// The operator's file.
     Whole,
 }
 
 impl Stage {
-    const INTERIM: [Self; 4] = [Self::Mesh, Self::Copies, Self::Databases, Self::Standby];
+    const INTERIM: [Self; 5] = [Self::Mesh, Self::Copies, Self::Databases, Self::Standby, Self::Relay];
 
     /// `Ok(None)` while `stead deploy` is not done. An error for a site that `stead protect` has not made.
     pub(super) fn of(state: &State) -> Result<Option<Self>, ()> {

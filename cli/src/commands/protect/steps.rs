@@ -7,11 +7,13 @@ use super::containers::volume_path;
 use super::goal::{Goal, Step};
 use super::overrides::Managed;
 use super::runner::{AGAIN, Runner, wait};
+use super::signed::{names_directory, names_stand_in};
 use super::site_text::ENDPOINT;
 use super::stages::Stage;
 use super::survey::Survey;
 use crate::agreement::Agreement;
-use crate::commands::shared::session::Session;
+use crate::commands::apply::would_change;
+use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::{Exit, Failure};
 use crate::features::database::view::databases;
 use crate::output::note;
@@ -19,8 +21,9 @@ use crate::site_file::SiteFile;
 use crate::words::span;
 use crate::{progress, view};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use stead_deploy::servers::{Host, RemoteError, application};
 use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
@@ -29,6 +32,7 @@ use stead_proto::features::database::spec::Engine;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::report::Report;
+use stead_proto::roster::Standing;
 use stead_proto::site::Site;
 use stead_proto::site::values::{is_plain_path, is_within};
 
@@ -40,10 +44,15 @@ const ORDERED_WITHIN: Duration = Duration::from_secs(600);
 const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
 /// The agent's sandbox makes these read-only.
 const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
+/// Those of Debian, of Ubuntu and of Docker's own source.
+const DOCKER_PACKAGES: &str = "docker.io docker-cli docker-compose docker-compose-v2 docker-buildx containerd \
+    docker-ce docker-ce-cli docker-compose-plugin docker-buildx-plugin containerd.io";
 
 pub(super) struct Server {
     pub(super) name: Name,
     pub(super) host: Host,
+    /// As this machine resolves it.
+    pub(super) address: Option<IpAddr>,
     pub(super) runs_stead: bool,
     pub(super) survey: Survey,
 }
@@ -55,6 +64,14 @@ pub(super) struct Steps<'a> {
     pub(super) file: &'a SiteFile,
     pub(super) path: &'a Path,
     pub(super) runner: Runner,
+}
+
+/// Where a run has found the mesh.
+#[derive(Clone, Copy)]
+struct Start {
+    reached: Stage,
+    /// Whether the standby has never been in service, so that nobody can have deployed there.
+    is_standby_new: bool,
 }
 
 impl Steps<'_> {
@@ -72,13 +89,33 @@ impl Steps<'_> {
                 if reached.is_none() {
                     self.deploy(servers, Stage::Mesh).await?;
                 }
-                self.protect(&open()?, reached.unwrap_or(Stage::Mesh)).await
+                let session = open()?;
+                self.protect(&session, self.start(&session).await?).await
             }
             Goal::Replace => {
                 self.deploy(servers, Stage::Whole).await?;
-                self.fill_standby(&open()?).await.map(Some)
+                let session = open()?;
+                self.fill_standby(&session, self.start(&session).await?).await.map(Some)
             }
         }
+    }
+
+    /// The mesh is asked anew: one that did not answer before may be far beyond the first stage.
+    async fn start(&self, session: &Session) -> Result<Start, Failure> {
+        let answers = session.ask().await;
+        let mesh = Agreement::of(&answers);
+        let (state, reached) = (settled_state(&mesh)?, super::stage_of(&mesh)?.unwrap_or(Stage::Mesh));
+        let member = state.member_named(self.standby.name.as_str());
+        let is_waiting = member.is_some_and(|member| member.standing != Standing::Active);
+        let is_standby_new = match self.goal {
+            Goal::Protect { .. } => reached < Stage::Standby || (reached < Stage::Whole && is_waiting),
+            Goal::Replace => {
+                let has_no_release = member
+                    .is_some_and(|member| state.servers_without_approved_release().contains(&member.id));
+                super::in_use_by(&self.standby.survey).is_none() || (is_waiting && has_no_release)
+            }
+        };
+        Ok(Start { reached, is_standby_new })
     }
 
     async fn deploy(&self, servers: &[String], stage: Stage) -> Result<(), Failure> {
@@ -95,7 +132,7 @@ impl Steps<'_> {
         }
         if !self.projects().is_empty() {
             let is_docker =
-                |package: &&String| ["docker", "containerd"].iter().any(|start| package.starts_with(start));
+                |package: &&String| DOCKER_PACKAGES.split_whitespace().any(|known| known == *package);
             let packages =
                 Vec::from_iter(self.first.survey.installed.iter().filter(is_docker).map(String::as_str));
             progress::during("installing Docker", application::install_docker(&self.standby.host, &packages))
@@ -110,33 +147,64 @@ impl Steps<'_> {
         self.runner.stead(&words, &[Exit::Degraded]).await.map(drop)
     }
 
-    async fn protect(&self, session: &Session, reached: Stage) -> Result<Option<bool>, Failure> {
-        if reached <= Stage::Copies {
-            self.copy_release_and_files(session, reached).await?;
+    async fn protect(&self, session: &Session, start: Start) -> Result<Option<bool>, Failure> {
+        let (reached, is_edited) = (start.reached, self.apply_edits(session, start.reached).await?);
+        // The overrides follow from the file, and the containers get them in the next step.
+        if reached <= Stage::Copies || (reached == Stage::Databases && is_edited) {
+            self.copy_release_and_files(session, start).await?;
+        } else if is_edited {
+            self.copy_files(session, start).await?;
         }
         if reached <= Stage::Databases {
             self.adopt_databases(session, reached).await?;
         }
-        if reached <= Stage::Standby {
-            self.copy_databases(session, reached).await?;
+        if reached < Stage::Whole {
+            self.copy_databases(session, start).await?;
             if let Some(lines) = self.settings_to_change(reached) {
                 note(&lines);
+                self.apply(Stage::Relay, reached).await?;
                 return Ok(None);
             }
         }
         self.prove_backups(session).await?;
         Step::Publish.announce(self.goal);
         if reached < Stage::Whole {
-            self.runner.stead(&["sync", "--yes"], &[]).await?;
+            self.sync(start).await?;
             self.runner.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
         }
         self.drill(session).await.map(Some)
     }
 
+    /// Applies the stage that the mesh has reached again, if the operator has changed his file since. Returns whether he has.
+    async fn apply_edits(&self, session: &Session, reached: Stage) -> Result<bool, Failure> {
+        let answers = session.ask().await;
+        let (state, shown) = (settled_state(&Agreement::of(&answers))?, self.path.to_string_lossy());
+        let interim = (reached < Stage::Whole).then(|| self.interim_file(reached)).transpose()?;
+        let path = interim.as_ref().map_or(&*shown, InterimFile::path);
+        if !would_change(state, &SiteFile::load(Path::new(path)).map_err(Failure::Problems)?)? {
+            return Ok(false);
+        }
+        let applied =
+            state.site_history.last().map(|newest| UNIX_EPOCH + Duration::from_millis(newest.unix_ms));
+        let edited = std::fs::metadata(self.path).and_then(|file| file.modified()).ok();
+        if reached == Stage::Whole && edited < applied {
+            return Err(Failure::Failed(format!(
+                "the mesh has a newer site than {shown}. To keep that, save `stead site show` as {shown}. To discard it, run \
+                 `stead apply {shown}`. {AGAIN}"
+            )));
+        }
+        let mut words = vec!["apply", path, "--yes"];
+        // In these stages, no check can move the site.
+        if matches!(reached, Stage::Copies | Stage::Databases) {
+            words.push("--allow-failing-checks");
+        }
+        self.runner.stead(&words, &[]).await.map(|_| true)
+    }
+
     /// Gives a new standby what the first one got.
-    async fn fill_standby(&self, session: &Session) -> Result<bool, Failure> {
-        self.copy_release_and_files(session, Stage::Whole).await?;
-        self.copy_databases(session, Stage::Whole).await?;
+    async fn fill_standby(&self, session: &Session, start: Start) -> Result<bool, Failure> {
+        self.copy_release_and_files(session, start).await?;
+        self.copy_databases(session, start).await?;
         self.prove_backups(session).await?;
         self.drill(session).await
     }
@@ -162,9 +230,9 @@ impl Steps<'_> {
         Ok(self.runner.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok)
     }
 
-    async fn copy_release_and_files(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
+    async fn copy_release_and_files(&self, session: &Session, start: Start) -> Result<(), Failure> {
         Step::CopyFiles.announce(self.goal);
-        let standby = self.standby;
+        let (standby, reached) = (self.standby, start.reached);
         self.drain(session, true).await?;
         self.wait_for_certificates(session).await?;
         for managed in self.projects() {
@@ -184,7 +252,10 @@ impl Steps<'_> {
             application::mark_as_used(&standby.host, &Vec::from_iter(volumes)).await.map_err(failed)?;
         }
         self.apply(Stage::Copies, reached).await?;
-        self.copy_files(session).await?;
+        self.copy_files(session, start).await?;
+        if self.goal == Goal::Replace {
+            return self.run_reload().await;
+        }
         // Only now: Docker fills an empty volume with the image's files, which would then reach the first server.
         let create = Vec::from_iter(
             self.projects().iter().map(|managed| managed.project.command("create", managed.services())),
@@ -197,8 +268,26 @@ impl Steps<'_> {
         .map_err(failed)
     }
 
+    /// Makes the containers with the site's own command. A sync that has found no difference has not run it.
+    async fn run_reload(&self) -> Result<(), Failure> {
+        let reload = self.site().release.as_ref().and_then(|release| release.reload.as_ref());
+        let Some(reload) = reload.filter(|_| !self.projects().is_empty()) else { return Ok(()) };
+        let command = reload.command();
+        let running = application::run(&self.standby.host, "make the containers", &command);
+        progress::during("making the containers", running).await.map_err(failed)
+    }
+
+    /// The default settings of a new standby's packages are newer than the site's, and only a named direction overwrites them.
+    async fn sync(&self, start: Start) -> Result<(), Failure> {
+        let mut words = vec!["sync", "--yes"];
+        if start.is_standby_new {
+            words.extend(["--from", self.first.name.as_str()]);
+        }
+        self.runner.stead(&words, &[]).await.map(drop)
+    }
+
     /// The sync gives each directory its owner. The mesh's site tells which there are so far.
-    async fn copy_files(&self, session: &Session) -> Result<(), Failure> {
+    async fn copy_files(&self, session: &Session, start: Start) -> Result<(), Failure> {
         // A sync refuses a source whose new checks have not passed yet.
         let is_served = |mesh: &Agreement<'_>| {
             let both = mesh.state().zip(report_of(mesh, self.first));
@@ -207,7 +296,7 @@ impl Steps<'_> {
             })
         };
         wait(session, SOON, "the first server passes its checks", is_served).await?;
-        self.runner.stead(&["sync", "--yes"], &[]).await?;
+        self.sync(start).await?;
         let has_files = |mesh: &Agreement<'_>| {
             let seen = |name| report_of(mesh, self.standby)?.files.get(name);
             let mut names = mesh.state().into_iter().flat_map(|state| state.site.files.keys());
@@ -233,11 +322,15 @@ impl Steps<'_> {
     /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
     async fn mount_certificates(&self) -> Result<(), RemoteError> {
         // A holder that was once the standby has none of certbot's own files.
-        for (own, live) in &self.first.survey.stand_ins {
+        let is_named = |own: &str, live: &str| names_stand_in(self.site(), own, live);
+        for (own, live) in self.first.survey.stand_ins.iter().filter(|(own, live)| is_named(own, live)) {
             application::stand_in_for_certbot(&self.standby.host, own, live).await?;
         }
         let mut units = BTreeMap::<String, Vec<_>>::new();
         for (own, served) in Served::in_site(&self.first.survey, self.site()) {
+            if self.goal == Goal::Replace && !is_named(&own, &served.live()) {
+                continue;
+            }
             for server in [self.first, self.standby] {
                 application::stand_in_for_certbot(&server.host, &own, &served.live()).await?;
             }
@@ -309,13 +402,14 @@ impl Steps<'_> {
         up(|managed| managed.jobs.iter().copied().collect()).await
     }
 
-    async fn copy_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
+    async fn copy_databases(&self, session: &Session, start: Start) -> Result<(), Failure> {
         Step::CopyDatabases.announce(self.goal);
+        let reached = start.reached;
         self.apply(Stage::Standby, reached).await?;
         if reached < Stage::Whole
             && self.site().files.values().any(|spec| self.site().redis_of(spec).is_some())
         {
-            self.copy_files(session).await?;
+            self.copy_files(session, start).await?;
         }
         self.drain(session, false).await?;
         let has_copy = |mesh: &Agreement<'_>, name: &Name| {
@@ -365,7 +459,7 @@ impl Steps<'_> {
         let settings = &self.first.survey.database_settings;
         // A setting that cannot be found is asked for once. The agent reports each session that bypasses the relay.
         if settings.iter().any(|setting| setting.names_relay)
-            || (settings.is_empty() && reached == Stage::Standby)
+            || (settings.is_empty() && reached == Stage::Relay)
         {
             return None;
         }
@@ -388,7 +482,7 @@ impl Steps<'_> {
         let (answers, name) = (session.ask().await, self.standby.name.as_str());
         let standing =
             Agreement::of(&answers).state().and_then(|state| Some(state.member_named(name)?.standing));
-        if (standing == Some(stead_proto::roster::Standing::Drained)) != is_wanted {
+        if (standing == Some(Standing::Drained)) != is_wanted {
             self.runner.stead(&[if is_wanted { "drain" } else { "undrain" }, name], &[]).await?;
         }
         Ok(())
@@ -422,6 +516,7 @@ impl Steps<'_> {
         };
         let settings = [("/etc/mysql/mariadb.conf.d", false), ("/etc/mysql/mysql.conf.d", true)];
         let projects = self.first.survey.projects.iter().map(|project| project.directory.as_str());
+        let projects = projects.filter(|directory| names_directory(self.site(), directory));
         let mut all =
             BTreeSet::from_iter(projects.chain(self.site().files.values().map(|spec| spec.directory())));
         all.extend(settings.into_iter().filter(|(_, is_mysql)| has_mysqld(*is_mysql)).map(|(path, _)| path));

@@ -1,10 +1,12 @@
 //! What runs on a server, as `application.sh` prints it.
 //!
-//! **Invariant.** All of it is a server's word. A path reaches a command or site.toml only quoted.
+//! **Invariant.** All of it is a server's word. A path reaches a command or site.toml only quoted. No field has a control character:
+//! the script prints `?` for each, which no path in a site may have.
 
 use super::compose::{Container, Project};
 use crate::exit::Failure;
 use std::collections::{BTreeMap, BTreeSet};
+use stead_proto::cron::{Guard, guard_of};
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
@@ -42,8 +44,8 @@ pub(super) struct Survey {
     /// Directories that look like a site or its data.
     pub(super) found: Vec<String>,
     pub(super) sessions: Option<String>,
-    /// Crontabs, each with the number of its lines that lack `stead if-holder`.
-    pub(super) crontabs: Vec<(String, u32)>,
+    /// Crontabs, each with the number of its lines that `stead if-holder` does not guard as a whole.
+    pub(super) crontabs: BTreeMap<String, u32>,
     pub(super) database_settings: Vec<DatabaseSetting>,
     /// By real path.
     pub(super) places: BTreeMap<String, Facts>,
@@ -117,7 +119,7 @@ impl Survey {
                 // The rest of the line may hold a container's passwords.
                 let kind = line.split('\t').next().unwrap_or_default();
                 return Err(Failure::Failed(format!(
-                    "cannot read the server's answer about {:?}. Does a file name have a tab or a line end in it?",
+                    "cannot read the server's answer about {:?}",
                     String::from_iter(kind.chars().take(40))
                 )));
             }
@@ -163,7 +165,13 @@ impl Survey {
             ["settings", package, path] => self.settings.push((package.into(), path.into())),
             ["found", path] => self.found.push(path.into()),
             ["sessions", path] => self.sessions = Some(path.into()),
-            ["cron", path, lines] => self.crontabs.push((path.into(), lines.parse().ok()?)),
+            ["cron", path, lines] => _ = self.crontabs.insert(path.into(), lines.parse().ok()?),
+            ["cron-line", path, line] => {
+                if guard_of(line).is_some_and(|guard| guard != Guard::Whole) {
+                    let unguarded = self.crontabs.entry(path.into()).or_default();
+                    *unguarded = unguarded.saturating_add(1);
+                }
+            }
             ["setting", file, line, names_relay] => {
                 let (file, line) = (file.into(), line.parse().ok()?);
                 self.database_settings.push(DatabaseSetting { file, line, names_relay: names_relay == "1" });

@@ -133,7 +133,7 @@ fn units_outside_containers_become_jobs_and_a_release() {
 fn each_interim_site_is_valid_and_keeps_the_domain_on_one_server() {
     let whole = site_of(&planned(&shop(), "").1).site;
     let interim = |stage: Stage| -> Site { SiteFile::parse("interim", &stage.text(&whole)).unwrap().site };
-    for site in [Stage::Mesh, Stage::Copies, Stage::Databases, Stage::Standby].map(interim) {
+    for site in [Stage::Mesh, Stage::Copies, Stage::Databases, Stage::Standby, Stage::Relay].map(interim) {
         assert!(
             site.endpoints.values().all(|endpoint| endpoint.forward.is_none()) && site.firewall.is_none()
         );
@@ -142,6 +142,55 @@ fn each_interim_site_is_valid_and_keeps_the_domain_on_one_server() {
         interim(Stage::Copies).release.unwrap().reload.is_none()
             && interim(Stage::Copies).databases.is_empty()
     );
+}
+
+#[test]
+fn another_server_may_write_as_root_only_to_volumes_and_below_the_project() {
+    let fate_of = |path: &str, owner: u32| {
+        let mut config = shop();
+        config["services"]["app"]["volumes"] = json!([{ "type": "bind", "source": path, "target": "/data" }]);
+        let (_, plan) = planned(&config, &format!("place|{path}|d|{owner}|0|3|40|0"));
+        plan.places.into_iter().find(|place| place.path == path).unwrap().fate
+    };
+    for path in ["/srv/shop/data", "/var/lib/docker/volumes/other/_data"] {
+        assert_eq!(fate_of(path, 0), Fate::Directory { is_of_root: true }, "{path}");
+    }
+    assert_eq!(fate_of("/srv/other", 33), Fate::Directory { is_of_root: false });
+    assert!(matches!(fate_of("/srv/other", 0), Fate::Uncovered(_)));
+    for path in ["/root/bin", "/var/backups", "/var/lib/docker/overlay2/a/diff", "/srv/git/.ssh"] {
+        assert!([0, 33].iter().all(|owner| matches!(fate_of(path, *owner), Fate::Uncovered(_))), "{path}");
+    }
+}
+
+#[test]
+fn a_service_name_adds_no_line_to_the_override() {
+    let (mut survey, plan) = planned(&shop(), "");
+    let site = site_of(&plan).site;
+    let forged = container("shop-app-1", Some("app\ninclude: [/srv/uploads/evil.yaml]"), "shop");
+    survey.containers.insert(0, serde_json::from_value(forged).unwrap());
+    assert!(!Managed::all(&survey, &site)[0].text().contains("evil"));
+}
+
+#[test]
+fn the_site_has_the_addresses_of_the_servers_and_not_the_url_of_the_webhook() {
+    let file = site_of(&planned(&shop(), "").1);
+    assert!(!file.text.contains("ntfy.sh") && !format!("{:?}", file.site).contains("topic"));
+    let (name, moved) = ("new".parse().unwrap(), [192, 0, 2, 9].into());
+    let addresses = |text: &str| SiteFile::parse("site", text).unwrap().site.tokens.unwrap().addresses;
+    let mut wanted = addresses(&file.text);
+    assert_eq!(wanted.insert(name, [moved].into()), Some([[192, 0, 2, 2].into()].into()));
+    assert_eq!(addresses(&site_text::with_address(&file.text, &"new".parse().unwrap(), moved)), wanted);
+}
+
+#[test]
+fn a_new_standby_gets_only_the_paths_that_the_site_names() {
+    let certbot = "unit|nginx.service|0|nginx.service|nginx\nuses|nginx.service|/etc/letsencrypt\nplace|/etc/letsencrypt|d|0|0|9|40|0
+        certbot|/etc/letsencrypt|www|https://acme-v02.api.letsencrypt.org/directory|www.example.org";
+    let site = site_of(&planned(&shop(), certbot).1).site;
+    let (own, live) = ("/etc/stead/certificates/www", "/etc/letsencrypt/live/www");
+    let pairs = [(own, live), ("/root", live), (own, "/srv/shop/live/www")];
+    assert_eq!(pairs.map(|(own, live)| signed::names_stand_in(&site, own, live)), [true, false, false]);
+    assert_eq!(["/srv/shop", "/root/bin"].map(|path| signed::names_directory(&site, path)), [true, false]);
 }
 
 #[test]
@@ -206,6 +255,9 @@ fn site_of(plan: &Plan) -> SiteFile {
     let choices = Choices {
         servers: ["old", "new", "tiny"].map(String::from),
         domains: plan.names.iter().cloned().collect(),
+        addresses: [("old", 1), ("new", 2)]
+            .map(|(name, host)| (name.parse().unwrap(), [192, 0, 2, host].into()))
+            .into(),
         dns: "cloudflare".into(),
         zone: "example.org".into(),
         dns_server: None,

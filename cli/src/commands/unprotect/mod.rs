@@ -3,23 +3,30 @@
 //! **Invariant.** Nothing is removed before that server serves every endpoint and database, has all files, and gets the
 //! visitors by itself. Until then, `stead undrain` undoes everything.
 
+mod names;
+mod next_steps;
 mod plan;
+mod without_mesh;
 
+use super::deploy::targets::{context_file, default_directory};
 use super::shared::change::{confirm, order, until_within};
+use super::shared::servers::begun::Begun;
 use super::shared::servers::destinations;
-use super::shared::session::{Session, settled_state};
+use super::shared::session::{Global, Session, block_on, on_runtime, settled_state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
-use crate::output::note;
+use crate::output::{Output, note};
 use crate::progress;
 use crate::words::list;
 use clap::Args;
+use next_steps::Kept;
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Duration;
 use stead_deploy::servers::application::{Afterwards, remove_overrides};
-use stead_deploy::servers::{Host, RemoteError, leaving, steps};
-use stead_node::dns::NameServers;
+use stead_deploy::servers::dependents::{Dependents, Part};
+use stead_deploy::servers::{Host, RemoteError, Survey, leaving, steps};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_proto::roster::{Member, Standing};
@@ -28,7 +35,8 @@ use stead_proto::state::State;
 
 /// For the slowest provider to move an address, and for name servers to follow.
 const MOVED_WITHIN: Duration = Duration::from_secs(300);
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// After an interrupted `stead protect`, a check or a database may be about to recover.
+const FIT_WITHIN: Duration = Duration::from_secs(90);
 
 /// Remove stead, and leave one server that serves the site alone
 ///
@@ -36,7 +44,8 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 It moves the site, its databases and its files to one server, and points the domain to that one only. Then it removes stead from all servers. Certificates,
-configuration files and backups stay. It ends with a list of what is left for you to do.
+configuration files and backups stay. Jobs that call `stead if-holder` go on. It ends with a list of what is left for you to do.
+It also undoes a `stead protect` that has stopped in any step.
 
 Examples:
   stead unprotect --check         # only show what would happen
@@ -71,15 +80,67 @@ impl Document for Unprotected {
     const KIND: &'static str = "unprotected";
 }
 
-pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &UnprotectArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    let unopened = match Session::open(global, *output) {
+        Ok(session) => {
+            return on_runtime(session.patient(), async |session| with_session(session, args).await);
+        }
+        Err(failure) => failure,
+    };
+    let context = global.context.clone().or_else(|| Some(context_file(&default_directory().ok()?)));
+    let begun = context
+        .filter(|context| !context.exists())
+        .and_then(|context| Some((Begun::load(&context)?, context)));
+    let Some((begun, context)) = begun else { return Err(unopened) };
+    block_on(async { Ok::<_, Failure>(without_mesh::run(args, output, &begun, &context).await) })?
+}
+
+async fn with_session(session: &Session, args: &UnprotectArgs) -> Result<Exit, Failure> {
     session.submitter()?;
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    if let Some((context, begun)) = begun_only(session, &agreement) {
+        return without_mesh::run(args, &session.output, &begun, context).await;
+    }
+    if !args.check && super::protect::has_made(settled_state(&agreement)?) {
+        let is_fit = |mesh: &Agreement<'_>| {
+            mesh.state().is_some_and(|state| {
+                matches!(plan::choose(mesh, state, args.keep.as_ref()), Ok(_) | Err(Failure::Usage(_)))
+            })
+        };
+        until_within(session, FIT_WITHIN, "waiting until a server can go on alone", is_fit).await;
+    }
+    with_mesh(session, args).await
+}
+
+/// What `stead protect` has recorded, if it has stopped in its first step, and the mesh cannot hand the site back by itself.
+fn begun_only<'s>(session: &'s Session, agreement: &Agreement<'_>) -> Option<(&'s Path, Begun)> {
+    let context = session.context_file()?;
+    let begun = Begun::load(context)?;
+    let needs_mesh = agreement.state().is_some_and(|state| {
+        let Site { databases, files, release, .. } = &state.site;
+        let kept = state.member_named(begun.kept.0.as_str());
+        let has_data = !databases.is_empty() || !files.is_empty() || release.is_some();
+        has_data
+            || (agreement.quorum
+                && kept.is_some_and(|kept| plan::has_kept_everything(agreement, state, kept)))
+    });
+    (!needs_mesh).then_some((context, begun))
+}
+
+async fn with_mesh(session: &Session, args: &UnprotectArgs) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let state = settled_state(&agreement)?;
     let kept = plan::choose(&agreement, state, args.keep.as_ref())?;
     let host =
         destinations::connect(session, &args.ssh, kept).await.map_err(|why| unreachable(kept, &why))?;
-    let (mut others, mut next_steps) = (Vec::new(), plan::next_steps(state, kept));
+    let surveyed = tokio::try_join!(Dependents::of(&host), Survey::of(&host));
+    let (dependents, survey) = surveyed.map_err(|error| unreachable(kept, &error.why))?;
+    // Its `nft` may be stead's own table.
+    let has_own_firewall = ["ufw", "firewalld"].contains(&survey.fact("firewall"));
+    let of_kept = Kept { member: kept, dependents: &dependents, has_own_firewall };
+    let (mut others, mut next_steps) = (Vec::new(), next_steps::all(&agreement, state, &of_kept));
     for member in state.members.values().filter(|member| member.id != kept.id) {
         match destinations::connect(session, &args.ssh, member).await {
             Ok(host) => others.push((member, host)),
@@ -88,7 +149,8 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
             Err(_) => next_steps.insert(
                 0,
                 format!(
-                    "{} is not reachable, and still has stead and its tokens. Delete that machine.",
+                    "{} is not reachable, and still has stead and its tokens. Switch that machine off. It may have the newest uploads \
+                     or code: save those before you delete it.",
                     member.name
                 ),
             ),
@@ -100,7 +162,8 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
         return Ok(Exit::Ok);
     }
     let question = format!(
-        "stead will be removed from all servers. {} will serve the site alone, without failover or backups.",
+        "stead will be removed from all servers. {} will serve the site alone, without failover or backups. The trash and the \
+         history of shared files will be deleted.",
         kept.name
     );
     confirm(&question, args.yes).await?;
@@ -110,7 +173,7 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
         .await
         .map_err(failed)?;
 
-    steps::uninstall(&host).await.map_err(failed)?;
+    steps::uninstall(&host, dependents.substitute(Part::Kept).as_deref()).await.map_err(failed)?;
     for command in &addresses {
         leaving::add_address(&host, command).await.map_err(failed)?;
         result.next_steps.insert(
@@ -120,8 +183,7 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
     }
     result.removed_from.push(kept.name.to_string());
     for (member, host) in &others {
-        let removing =
-            async { remove_overrides(host, Afterwards::Leave).await.and(steps::uninstall(host).await) };
+        let removing = async { remove_from(host, &Dependents::of(host).await?, Part::GivenUp).await };
         match progress::during(&format!("removing stead from {}", member.name), removing).await {
             Ok(()) => result.removed_from.push(member.name.to_string()),
             Err(error) => {
@@ -129,8 +191,17 @@ pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit,
             }
         }
     }
+    if let Some(context) = session.context_file() {
+        Begun::forget(context)?;
+    }
     session.output.document(&result, render)?;
     Ok(if result.removed_from.len() == state.members.len() { Exit::Ok } else { Exit::Degraded })
+}
+
+/// Starts no container. The agent goes also if the overrides cannot be removed.
+async fn remove_from(host: &Host, dependents: &Dependents, part: Part) -> Result<(), RemoteError> {
+    let removed = remove_overrides(host, Afterwards::Leave).await;
+    removed.and(steps::uninstall(host, dependents.substitute(part).as_deref()).await)
 }
 
 /// Drains the other servers, and waits until neither data nor visitors depend on them.
@@ -154,28 +225,7 @@ async fn gather(session: &Session, state: &State, kept: &Member) -> Result<(), F
     if !until_within(session, MOVED_WITHIN, &what, has_all).await {
         return Err(stuck(plan::lacks(&Agreement::of(&session.ask().await), kept).unwrap_or(what)));
     }
-    let others =
-        state.members.values().filter(|member| member.id != kept.id).flat_map(|member| &member.addresses);
-    let others = Vec::from_iter(others.map(|at| at.ip().to_canonical()));
-    let mut ttl_s = 0;
-    for (dns, name) in state.site.endpoints.values().flat_map(|spec| spec.domains()) {
-        let (begun, dns, name, others) = (Instant::now(), dns.clone(), name.to_owned(), others.clone());
-        let what = format!("waiting until {name} points only to {}", kept.name);
-        ttl_s = ttl_s.max(dns.ttl_s);
-        let waiting = tokio::task::spawn_blocking(move || {
-            let look_up = || NameServers::find(&dns)?.query_records(&name);
-            while let Some(records) = look_up().map_err(|error| error.to_string())?
-                && others.iter().any(|other| records.addresses.contains(other))
-            {
-                if begun.elapsed() >= MOVED_WITHIN {
-                    return Err(format!("{name} still points to another server"));
-                }
-                std::thread::sleep(ASK_EVERY);
-            }
-            Ok(())
-        });
-        progress::during(&what, waiting).await.map_err(|error| error.to_string()).flatten().map_err(stuck)?;
-    }
+    let ttl_s = names::wait(session, state, kept).await.map_err(stuck)?;
     if ttl_s > 0 {
         note(&format!("stead: resolvers may know the other servers for {ttl_s} s more"));
         progress::during("waiting for them", tokio::time::sleep(Duration::from_secs(ttl_s.into()))).await;

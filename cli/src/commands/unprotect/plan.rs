@@ -1,14 +1,15 @@
-//! Which server can go on alone, whether it has everything, and what the operator must do afterwards.
+//! Which server can go on alone, and whether it has everything.
 
 use crate::agreement::Agreement;
 use crate::commands::shared::lookup::no_such_node;
 use crate::exit::Failure;
 use crate::view;
-use crate::words::list;
 use stead_proto::features::database::Stage;
 use stead_proto::id::Name;
+use stead_proto::report::Report;
 use stead_proto::roster::Member;
 use stead_proto::routing::Progress;
+use stead_proto::site::{Driver, EndpointSpec};
 use stead_proto::state::State;
 
 /// Fails unless the server could take over everything now.
@@ -24,6 +25,9 @@ pub(super) fn choose<'s>(
             Failure::Usage("no server serves the site. Choose one with --keep SERVER".into())
         })?,
     };
+    if has_kept_everything(agreement, state, kept) {
+        return Ok(kept);
+    }
     let report = agreement.recent_report_of(kept.id);
     let mut reasons =
         Vec::from_iter(state.site.endpoints.values().flat_map(|spec| view::unfit(agreement, kept, spec)));
@@ -51,13 +55,12 @@ pub(super) fn lacks(agreement: &Agreement<'_>, kept: &Member) -> Option<String> 
     let (Some(state), Some(report)) = (agreement.state(), agreement.recent_report_of(kept.id)) else {
         return Some(format!("{server} does not answer"));
     };
+    if has_kept_everything(agreement, state, kept) {
+        return None;
+    }
     let endpoints = state.site.endpoints.iter().filter(|(name, spec)| {
-        let is_routed = !spec.driver.is_routed()
-            || report
-                .routing
-                .iter()
-                .any(|seen| seen.endpoint == **name && matches!(seen.progress, Progress::Active { .. }));
-        agreement.holding(name).serving != [kept.id].into() || !is_routed
+        let has_ended = !spec.driver.is_routed() || is_routed(report, name) || is_blocked(report, name, spec);
+        agreement.holding(name).serving != [kept.id].into() || !has_ended
     });
     let databases = state
         .site
@@ -76,49 +79,61 @@ pub(super) fn lacks(agreement: &Agreement<'_>, kept: &Member) -> Option<String> 
     first.map(|name| format!("{name} has not arrived at {server}; `stead status` says why"))
 }
 
-/// The most urgent first.
-pub(super) fn next_steps(state: &State, kept: &Member) -> Vec<String> {
-    let (site, server, mut steps) = (&state.site, &kept.name, Vec::new());
-    if site.firewall.is_some() {
-        steps.push(format!("Set up a firewall on {server}. It has none without stead."));
-    }
-    for name in site.certificates.keys() {
-        steps.push(format!("Renew the certificate {name} by other means, such as certbot. Its files stay, but nothing renews them."));
-    }
-    for (name, spec) in &site.backups {
-        steps.push(format!(
-            "Replace the backup {name}. Its snapshots stay in {}, and need the password of {}.",
-            spec.directory, spec.password_file
-        ));
-    }
-    for (name, spec) in &site.databases {
-        if let Some(bridged) = spec.installation.bridged() {
-            steps.push(format!(
-                "Delete {} on {server}. It may have earlier data of the database {name}.",
-                bridged.directory()
-            ));
-            continue;
+/// Whether the server says that new visitors of the endpoint reach it.
+pub(super) fn is_routed(report: &Report, endpoint: &Name) -> bool {
+    matches!(progress(report, endpoint), Some(Progress::Active { .. }))
+}
+
+/// One name that stead cannot write, such as a CNAME, keeps the routing from ever being active. Only the name servers tell then
+/// where visitors go.
+fn is_blocked(report: &Report, endpoint: &Name, spec: &EndpointSpec) -> bool {
+    matches!(spec.driver, Driver::Dns(_))
+        && matches!(progress(report, endpoint), Some(Progress::Unable(_) | Progress::Blocked(_)))
+}
+
+fn progress<'r>(report: &'r Report, endpoint: &Name) -> Option<&'r Progress> {
+    report.routing.iter().find(|seen| seen.endpoint == *endpoint).map(|seen| &seen.progress)
+}
+
+/// Whether `stead protect` has stopped on its way, and the site and all data are where they were. Nothing has to arrive then, and what
+/// stead has not taken over yet need not work with it.
+pub(super) fn has_kept_everything(agreement: &Agreement<'_>, state: &State, kept: &Member) -> bool {
+    let Some(report) = agreement.recent_report_of(kept.id) else { return false };
+    view::unfinished::is_being_protected(state)
+        && state.site.endpoints.keys().all(|name| agreement.holding(name).holder == Some(kept.id))
+        && state.databases.iter().all(|(_, record)| record.primary == kept.id)
+        && report.files.values().all(|seen| !seen.is_held && seen.waiting == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use crate::site_file::SiteFile;
+    use crate::view::unfinished::PROTECT_SITE;
+    use stead_proto::id::NodeId;
+
+    /// Who can be kept while the agents have not yet seen the site's data.
+    fn can_be_kept(first_line: &str) -> [bool; 2] {
+        let mut answers = sample::healthy();
+        let data = "[files.uploads]\non = ['a', 'b']\npath = '/srv/uploads'\n\
+                    [database.main]\non = ['a', 'b']\nunit = 'mariadb.service'\n";
+        let site = SiteFile::parse("site", &format!("{}\n{data}", sample::SITE)).unwrap().site;
+        for node in 1..=3 {
+            let state = &mut sample::status(&mut answers, node).state;
+            state.site = site.clone();
+            std::sync::Arc::make_mut(state.site_history.last_mut().unwrap()).text = first_line.into();
         }
-        steps.push(format!(
-            "Point the application to the own port of the database {name}. Until then systemd passes port {port} on; afterwards run \
-             `systemctl disable --now database-port-{port}.socket`.",
-            port = spec.port
-        ));
+        let agreement = Agreement::of(&answers);
+        let state = agreement.state().unwrap();
+        [1, 2].map(|node| {
+            let member = &state.members[&NodeId(node)];
+            choose(&agreement, state, Some(&member.name)).is_ok() && lacks(&agreement, member).is_none()
+        })
     }
-    let others = state.members.values().filter(|member| member.id != kept.id && member.role.serves());
-    let others = Vec::from_iter(others.map(|member| member.name.as_str()));
-    if !others.is_empty() {
-        steps.push(format!(
-            "Stop the application on {}, or delete the machine. Its data is no longer kept current.",
-            list(&others)
-        ));
+
+    #[test]
+    fn the_first_server_needs_nothing_of_a_protect_that_has_stopped() {
+        assert_eq!([can_be_kept(PROTECT_SITE), can_be_kept("# Mine.")], [[true, false], [false, false]]);
     }
-    for (_, host) in site.endpoints.values().flat_map(|spec| spec.domains()) {
-        steps.push(format!("Delete the TXT record of _stead.{host}."));
-    }
-    if let Some(user) = &site.watch.login {
-        steps.push(format!("Delete stead's lines from the authorized_keys of {user}."));
-    }
-    steps.push("Revoke the tokens that stead had, and delete the mesh's directory in ~/.config/stead on this machine.".into());
-    steps
 }

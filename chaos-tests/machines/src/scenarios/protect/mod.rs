@@ -1,6 +1,7 @@
 //! `stead protect` puts one running server on two, without a change of the operator's files. Then that server loses power.
 
 pub(super) mod cases;
+pub(super) mod interrupted;
 
 use super::{HOLDER, SERVERS};
 use crate::host::{bash, output_of, until};
@@ -9,6 +10,7 @@ use crate::laptop::{Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
 use crate::program::{is_installation, readme_commands};
 use crate::sites::NOTES;
+use crate::terminal::WEBHOOK;
 use crate::visitor::Visitor;
 use crate::world::World;
 use anyhow::{bail, ensure};
@@ -25,9 +27,6 @@ const TOOK_MAX: Duration = Duration::from_secs(600);
 /// `browse PATH OPTION…` requests a page with the user's cookies.
 const BROWSE: &str =
     r#"browse() { curl -sS --cacert ca/trusted.pem -b cookies -c cookies "https://www.example.org/$@"; }"#;
-
-/// No ssh connection works until the last job has ended.
-const LOSE_SSH: &str = "rule='ipproto tcp dport 22 prohibit'; ip rule add $rule; pkill -x ssh || true; ! wait $!; ip rule delete $rule";
 
 struct Scene {
     case: &'static Case,
@@ -72,21 +71,6 @@ pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<
     scene.visitor.check_writes(case.site, &web1)
 }
 
-/// Ctrl-C comes a moment after the beginning of each step. Before that, each step that uses ssh loses its connections.
-pub(super) fn interrupt(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
-    let mut scene = Scene::boot(world, case)?;
-    for step in 1..=7 {
-        if step <= 3 {
-            scene.end_step(step, "a lost connection", LOSE_SSH)?;
-        }
-        scene.end_step(step, "Ctrl-C", "sleep 1.5; kill -INT -- -$! || true; ! wait $!")?;
-    }
-    let said = scene.laptop.try_to_enter(PROTECT)?.text;
-    ensure!(said.contains("a drill has passed"), "`protect` has not finished");
-    ensure!(said.contains("followed both times"), "the drill has left the database out");
-    scene.lose_first_server(world)
-}
-
 impl Scene {
     fn boot(world: &mut World, case: &'static Case) -> anyhow::Result<Self> {
         let (laptop, web1) = (Laptop::boot(world)?, world.add("web1", &case.site.image)?);
@@ -108,6 +92,7 @@ impl Scene {
             web1.run(include_str!("../../sites/ticks.sh"))?;
         }
         cases::trust_ca(&laptop, &web1)?;
+        super::outages::listen_for_notifications(&laptop)?;
         case.add_standby(world, &laptop, "web2")?;
         world.add("tiny", &SERVER)?;
         laptop.wait_for("curl --silent --fail --cacert ca/trusted.pem https://www.example.org/")?;
@@ -124,6 +109,8 @@ impl Scene {
         // The installation has run on the host, and the laptop has its result.
         let lines = Vec::from_iter(readme_commands()?.into_iter().filter(|line| !is_installation(line)));
         let [check, protect] = lines.as_slice() else { bail!("the README has other commands: {lines:?}") };
+        // The terminal names the recipient when it is asked.
+        let protect = protect.split(" --notify").next().unwrap_or_default();
         ensure!(protect.replace("cloudflare", DNS_SERVICE) == PROTECT, "the README has another command");
         self.laptop.enter(check)?;
         let begun = Instant::now();
@@ -138,30 +125,15 @@ impl Scene {
         }
         ensure!(screen.text.contains("a drill has passed"), "`protect` has not finished");
         ensure!(screen.exit_code == Some(0), "`stead away` does not say yes");
+        self.laptop.enter("stead notify --test")?;
+        self.web1
+            .run(&format!("! grep -ral {WEBHOOK} /var/lib/stead && grep {WEBHOOK} /etc/stead/notify.url"))?;
         let (took, server) = (begun.elapsed(), self.visitor.wait_until_served()?);
         self.visitor.report("during `stead protect`");
         let waits = Vec::from_iter(self.visitor.waits().into_iter().filter(|wait| *wait >= SLOW_PAGE));
         println!("it took {} s, and the visitor waited for {waits:.1?}", took.as_secs());
         ensure!(server == "web1", "the site is served by {server}");
         Ok(took <= TOOK_MAX && waits.iter().all(|wait| *wait <= WAIT_MAX))
-    }
-
-    /// Runs `protect` as a job, and `script` when that has reached `step`.
-    fn end_step(&mut self, step: u8, cause: &str, script: &str) -> anyhow::Result<()> {
-        let said = self.laptop.shell.run(&format!(
-            "set -m; {PROTECT} --yes > log 2>&1 &
-            until grep -q 'Step {step} of' log || ! kill -0 $!; do sleep 0.1; done
-            {script}; cat log"
-        ))?;
-        print!("{said}");
-        ensure!(
-            said.contains(&format!("Step {step} of")) && !said.contains("a drill has passed"),
-            "{cause} has not ended step {step}"
-        );
-        ensure!(said.contains("Run the same command again"), "after {cause}, it does not say how to go on");
-        self.visitor.wait_until_served()?;
-        self.visitor.report(&format!("until {cause} in step {step}"));
-        Ok(())
     }
 
     fn lose_first_server(&mut self, world: &mut World) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 //! What `stead deploy` and `stead apply` do on the servers by ssh, before a site takes effect.
 
+pub(crate) mod begun;
 pub(crate) mod checks;
 pub(crate) mod destinations;
 pub(crate) mod secrets;

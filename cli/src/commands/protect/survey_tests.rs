@@ -1,0 +1,90 @@
+//! The real survey script, over files whose names and content an intruder has chosen.
+
+use super::plan::Fate;
+use super::survey::Survey;
+use super::{Shown, plan_for};
+use std::process::Command;
+use stead_deploy::servers::application::survey_script;
+use stead_test_attribute::needs;
+
+/// Hides this machine's own sites, containers and units.
+const EMPTY_SERVER: &str = "set -eu; for top in /srv /opt /run /var/lib /var/www /var/spool/cron /etc/cron.d /etc/cron.daily /etc/stead; do
+        [ ! -d $top ] || mount -t tmpfs -o mode=755 none $top
+    done
+    certbot() {
+        mkdir -p $1/renewal $1/live/www; echo 'server = https://ca.example.org' > $1/renewal/www.conf
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www -addext subjectAltName=DNS:www.example.org \
+            -keyout /opt/key -out $1/live/www/fullchain.pem
+    }
+    umask 022";
+
+#[needs(root, "openssl")]
+#[test]
+fn no_name_link_or_renewal_file_adds_a_record() {
+    let survey = survey_after(
+        r#"forged=$(printf 'x\nroute\t10.9.9.9\nfound\t/forged\nroute\ty')
+        mkdir -p /srv/app/uploads "/srv/$forged" "/var/lib/$forged" "/srv/app/$forged"
+        touch /srv/app/index.php "/srv/$forged/file" "/srv/app/uploads/$(echo "$forged" | tr / _).bolt"
+        chown 33 "/var/lib/$forged" "/srv/app/$forged"
+        printf 'SQLite format 3\0' > "/srv/$forged/a.db"
+        ln -s "/srv/$forged" /srv/app/media
+        echo DB_HOST=localhost > "$(printf '/srv/app/a:1\t0\nroute\t10.9.9.9\nsetting\tb.env')"
+        echo '* * * * * root mail' > "$(printf '/etc/cron.d/a\t1\nroute\t10.9.9.9\ncron\tb')"
+        certbot /srv/tls
+        printf 'server = a\tb\nserver = route\t10.9.9.9\nserver = route\n' > /srv/tls/renewal/www.conf"#,
+    );
+    assert_eq!(survey.routes, Vec::<String>::new());
+    assert!(survey.found.iter().all(|path| path.starts_with("/srv/") || path.starts_with("/var/lib/")));
+    assert_eq!(
+        survey.certbot.iter().map(|it| (it.ca.as_str(), it.names.len())).collect::<Vec<_>>(),
+        [("a?b", 1)]
+    );
+    assert_eq!([survey.database_settings.len(), survey.sqlite.len(), survey.stores.len()], [1, 1, 1]);
+    let plan = plan_for(&survey, None, &[]);
+    assert!(plan.uncovered().any(|place| place.path.starts_with("/srv/x?route?")), "{plan:?}");
+}
+
+#[needs(root, "openssl")]
+#[test]
+fn a_directory_is_certbots_only_if_root_alone_can_write_to_it() {
+    let survey = survey_after(
+        "for name in real owned open file linked; do certbot /srv/$name; done
+        chown 33 /srv/owned /srv/file/renewal/www.conf; chmod 777 /srv/open/live
+        rm -r /srv/linked/live/www; ln -s /srv/real/live/www /srv/linked/live/www",
+    );
+    assert_eq!(Vec::from_iter(survey.certbot.iter().map(|lineage| &lineage.directory)), ["/srv/real"]);
+}
+
+#[needs(root)]
+#[test]
+fn a_cron_line_is_covered_only_if_all_of_it_is_guarded() {
+    let survey = survey_after(
+        r#"printf "0 3 * * *\troot\tstead if-holder -- sh -c 'pg_dump | gzip > /dump'\n" > /etc/cron.d/whole
+        echo '0 3 * * * root stead if-holder -- pg_dump | gzip > /dump' > /etc/cron.d/half"#,
+    );
+    let plan = plan_for(&survey, None, &[]);
+    let fate = |path| plan.places.iter().find(|place| place.path == path).map(|place| &place.fate);
+    assert_eq!(fate("/etc/cron.d/whole"), Some(&Fate::Release));
+    assert!(matches!(fate("/etc/cron.d/half"), Some(Fate::Uncovered(_))));
+    assert!(Shown::of("old", &plan, &survey).render().contains("stead if-holder -- sh -c '…'"));
+}
+
+#[needs(root)]
+#[test]
+fn a_setting_is_found_behind_a_link() {
+    let survey = survey_after(
+        "mkdir /srv/app; touch /srv/app/manage.py; echo DB_PORT=5432 > /opt/env; ln -s /opt/env /srv/app/.env",
+    );
+    assert_eq!(Vec::from_iter(survey.database_settings.iter().map(|it| &it.file)), ["/srv/app/.env"]);
+}
+
+/// `script` makes the server's files, in namespaces of its own.
+fn survey_after(script: &str) -> Survey {
+    let both = format!("{EMPTY_SERVER}\n{script}\nexec env -i sh -c \"$0\"");
+    let ran = Command::new("unshare")
+        .args(["--mount", "--net", "sh", "-c", &both, &survey_script()])
+        .output()
+        .unwrap();
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    Survey::parse(&String::from_utf8_lossy(&ran.stdout)).unwrap()
+}
