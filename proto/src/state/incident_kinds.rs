@@ -189,7 +189,7 @@ incident_kinds! {
     Access(node: NodeId) = "access-changed" {
         title: "SSH access to {node} changed",
         urgency: BreakIn, lines: Each, ends: WithNode,
-        meaning: "a server has a new SSH key, or a [changed program that checks logins](hardening.md#system-files), or accepts a wrong key. It is demoted",
+        meaning: "a server has a new SSH key, or a [changed program that checks logins](hardening.md#system-files), or accepts a wrong key. Its own report of that puts it into [quarantine](security.md#quarantine)",
         remedy: "`stead inspect web2`. If it was you: `stead accept web2`. If not: `stead isolate web2 --reason 'unknown key'`, and reinstall it",
     }
     LoginFails(node: NodeId) = "login-fails" {

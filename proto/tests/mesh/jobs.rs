@@ -136,3 +136,19 @@ fn an_application_that_starts_nowhere_is_tried_once_on_each_server() {
         state(&world).incidents.iter().filter(|it| matches!(it.matter, IncidentKind::Demoted(_))).count();
     assert_eq!((moves, demotions), (2, 0));
 }
+
+#[test]
+fn an_application_that_starts_slowly_gets_minutes_unless_it_ends_again_and_again() {
+    for crashes in [false, true] {
+        let (mut world, holder, successor) = cold();
+        world.service(holder, false);
+        run_until(&mut world, 5_000, None, |world| runs(world, successor));
+        for second in 0..90 {
+            let (serial, run) = (permit(&world, successor).unwrap().0, if crashes { second / 5 } else { 0 });
+            let runs = [(web(), run.to_string())].into();
+            tell(&mut world, successor, JobsSeen { serial, runs, ..JobsSeen::default() });
+            world.run_ms(1_000);
+        }
+        assert_eq!(world.holders() == [successor], !crashes);
+    }
+}

@@ -10,6 +10,7 @@ mod without_mesh;
 
 use super::deploy::targets::{context_file, default_directory};
 use super::shared::change::{confirm, order, until_within};
+use super::shared::moves::Move;
 use super::shared::servers::begun::Begun;
 use super::shared::servers::destinations;
 use super::shared::session::{Global, Session, block_on, on_runtime, settled_state};
@@ -206,6 +207,13 @@ async fn remove_from(host: &Host, dependents: &Dependents, part: Part) -> Result
 
 /// Drains the other servers, and waits until neither data nor visitors depend on them.
 async fn gather(session: &Session, state: &State, kept: &Member) -> Result<(), Failure> {
+    // A drain alone cannot be called off.
+    for endpoint in state.site.endpoints.keys().filter(|_| !state.site.files.is_empty()) {
+        let holder = Agreement::of(&session.ask().await).holding(endpoint).holder;
+        if holder.is_some_and(|holder| holder != kept.id) {
+            Move { endpoint: endpoint.clone(), to: kept.id }.carry_out(session).await?;
+        }
+    }
     let is_in_service = |member: &&Member| {
         member.id != kept.id && member.role.serves() && member.standing == Standing::Active
     };

@@ -11,8 +11,6 @@ use tokio::process::{ChildStdin, ChildStdout, Command};
 use super::error::Error;
 use crate::base::program::Program;
 
-/// Printed after each answer.
-const END: &str = "-- end of answer";
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 const ERROR_BYTES_MAX: u64 = 4_096;
 
@@ -20,7 +18,9 @@ const ERROR_BYTES_MAX: u64 = 4_096;
 #[derive(Debug)]
 pub struct Session {
     child: Program,
-    /// Follows each statement, and prints [`END`].
+    /// Printed after each answer. It is random, so that no text from the database can end one early.
+    end: String,
+    /// Follows each statement, and prints that.
     ending: String,
     input: ChildStdin,
     output: Take<BufReader<ChildStdout>>,
@@ -42,7 +42,7 @@ impl Session {
             "--no-password",
             "--set=ON_ERROR_STOP=1",
         ]);
-        Self::start(psql, format!(";\n\\echo {END}\n"))
+        Self::start(psql, |end| format!(";\n\\echo {end}\n"))
     }
 
     /// The same for `mariadb`. With column names, only answers that end in `\G` are of use.
@@ -60,7 +60,7 @@ impl Session {
     /// As for [`Self::open`].
     pub fn open_mysql(mut mysql: Command) -> Result<Self, Error> {
         mysql.args(["--batch", "--raw", "--unbuffered", "--skip-reconnect", "--skip-force"]);
-        Self::start(mysql, format!(";\nselect '{END}' as '';\n"))
+        Self::start(mysql, |end| format!(";\nselect '{end}' as '';\n"))
     }
 
     /// The same for `sqlite3`, which waits 5 s for a lock.
@@ -69,14 +69,16 @@ impl Session {
     /// As for [`Self::open`].
     pub fn open_sqlite(mut sqlite: Command) -> Result<Self, Error> {
         sqlite.args(["-batch", "-bail", "-init", "/dev/null", "-cmd", ".timeout 5000"]);
-        Self::start(sqlite, format!(";\n.print {END}\n"))
+        Self::start(sqlite, |end| format!(";\n.print {end}\n"))
     }
 
-    fn start(mut client: Command, ending: String) -> Result<Self, Error> {
+    fn start(mut client: Command, printing: impl Fn(&str) -> String) -> Result<Self, Error> {
+        let end = format!("-- end of answer {}", crate::base::random::number());
+        let ending = printing(&end);
         let mut child =
             Program::start(client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
-        Ok(Self { child, ending, input, output: BufReader::new(output).take(0), answer: Vec::new() })
+        Ok(Self { child, end, ending, input, output: BufReader::new(output).take(0), answer: Vec::new() })
     }
 
     /// Runs statements, and returns their rows as lines. The caller sets the deadline.
@@ -105,7 +107,7 @@ impl Session {
     /// May be cancelled and called again.
     pub(super) async fn answer(&mut self) -> Result<String, Error> {
         while self.output.read_until(b'\n', &mut self.answer).await.is_ok_and(|bytes| bytes > 0) {
-            if let Some(rows) = self.answer.trim_ascii_end().strip_suffix(END.as_bytes()) {
+            if let Some(rows) = self.answer.trim_ascii_end().strip_suffix(self.end.as_bytes()) {
                 let rows = String::from_utf8_lossy(rows).trim().into();
                 self.answer.clear();
                 return Ok(rows);

@@ -145,12 +145,14 @@ async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (J
     // A permit that expires during the look could still have started a job.
     let had_permit = place.has_valid_permit();
     let (mut programs, mut problems, mut is_running) = (Programs::default(), BTreeMap::new(), false);
+    let mut runs = BTreeMap::new();
     for (name, target) in &jobs {
         let found = programs.add(target).await;
         if site.files.values().any(|spec| site.redis_of(spec) == Some(*target)) {
             programs.set_store(target);
         }
         is_running |= found.is_running;
+        runs.extend(found.run.map(|run| ((*name).clone(), run)));
         problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
     }
     let steered = steer(place, order.permit, &programs, is_running).await;
@@ -164,7 +166,7 @@ async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (J
         || is_guarded
         || place.is_in_use()
         || matches!(order.permit, Permit::Run(_)));
-    (JobsSeen { serial: order.serial, is_idle, inherited: order.inherited, problems }, programs)
+    (JobsSeen { serial: order.serial, is_idle, inherited: order.inherited, problems, runs }, programs)
 }
 
 /// Starts the guard, or stops what runs without one. Returns whether a guard runs.

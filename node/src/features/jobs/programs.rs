@@ -30,6 +30,8 @@ pub(super) struct Programs {
 pub(super) struct Found {
     /// Also if that is not known.
     pub(super) is_running: bool,
+    /// While it runs: what tells this run from the next.
+    pub(super) run: Option<String>,
     pub(super) problem: Option<String>,
 }
 
@@ -57,7 +59,7 @@ impl Programs {
                 look_at_container(name).await
             }
         };
-        found.unwrap_or_else(|error| Found { is_running: true, problem: Some(error.to_string()) })
+        found.unwrap_or_else(|error| Found { is_running: true, run: None, problem: Some(error.to_string()) })
     }
 
     async fn add_unit(&mut self, unit: &str) -> io::Result<Found> {
@@ -76,7 +78,10 @@ impl Programs {
         let is_missing =
             shown.lines().any(|line| line.starts_with("LoadState=") && line != "LoadState=loaded");
         let problem = is_missing.then(|| format!("{} is missing or masked. Install it", names.join(" or ")));
-        Ok(Found { is_running: is_any_running(&shown), problem })
+        // That of a timer comes before that of its service.
+        let run = shown.lines().find_map(|line| line.strip_prefix("InvocationID=")).map(String::from);
+        let is_running = is_any_running(&shown);
+        Ok(Found { is_running, run: run.filter(|id| is_running && !id.is_empty()), problem })
     }
 
     /// Starts what does not run. A job that fails is tried again next time, and its health check tells of that.
@@ -186,7 +191,7 @@ pub(super) async fn are_running(units: &[String]) -> io::Result<bool> {
 }
 
 async fn show(units: &[String]) -> io::Result<String> {
-    let words = ["show", "--property=LoadState,ActiveState", "--"];
+    let words = ["show", "--property=LoadState,ActiveState,InvocationID", "--"];
     run("systemctl", words.into_iter().chain(units.iter().map(String::as_str))).await
 }
 
@@ -198,19 +203,21 @@ fn is_any_running(shown: &str) -> bool {
 }
 
 async fn look_at_container(name: &str) -> io::Result<Found> {
-    let format = "--format={{.State.Running}} {{.HostConfig.RestartPolicy.Name}}";
+    let format = "--format={{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
     let shown = match run("docker", ["container", "inspect", format, name]).await {
         Err(error) if error.to_string().contains("No such") => {
             let problem = format!("there is no container {name}. Make it with `docker compose create`");
-            return Ok(Found { is_running: false, problem: Some(problem) });
+            return Ok(Found { is_running: false, run: None, problem: Some(problem) });
         }
         shown => shown?,
     };
-    let (running, policy) = shown.trim().split_once(' ').unwrap_or((shown.trim(), "no"));
+    let mut words = shown.split_whitespace();
+    let (is_running, started_at, policy) =
+        (words.next() != Some("false"), words.next(), words.next().unwrap_or("no"));
     let problem = (policy != "no").then(|| {
         format!("Docker would start {name} after a reboot. Set `restart: \"no\"`, and run `docker update --restart=no {name}`")
     });
-    Ok(Found { is_running: running != "false", problem })
+    Ok(Found { is_running, run: started_at.filter(|_| is_running).map(String::from), problem })
 }
 
 pub(super) async fn run<'a>(name: &str, words: impl IntoIterator<Item = &'a str>) -> io::Result<String> {

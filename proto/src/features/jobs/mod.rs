@@ -28,4 +28,6 @@ pub struct JobsSeen {
     pub inherited: Option<Instant>,
     /// Why a service could not run here, or not only here.
     pub problems: BTreeMap<Name, String>,
+    /// For each service that runs: a text that changes when it is started again.
+    pub runs: BTreeMap<Name, String>,
 }

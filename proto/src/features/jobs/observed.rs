@@ -13,7 +13,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::{format, string::String};
 
 /// From the takeover on. A service that has not started by then is down.
-pub(crate) const START_WITHIN: Span = Span::from_ms(75_000);
+const START_WITHIN: Span = Span::from_ms(75_000);
+/// The same while no job has ended. A move would kill a slow start, and the next server might need as long.
+pub(crate) const STEADY_START_WITHIN: Span = Span::from_ms(300_000);
 /// An earlier success may still be that of the last run.
 const STARTED_AFTER: Span = Span::from_ms(10_000);
 /// An application that has failed here is not tried again for this long. Otherwise one that fails everywhere would move all the time.
@@ -49,6 +51,9 @@ struct EndpointJobs {
     problems: Option<BTreeMap<Name, String>>,
     /// The services that have worked in this tenure.
     started: BTreeSet<Name>,
+    /// The first run of each job in this tenure, and whether one of them has ended.
+    first_runs: BTreeMap<Name, String>,
+    has_ended: bool,
     failed: BTreeMap<Name, (Instant, String)>,
 }
 
@@ -93,6 +98,13 @@ impl OwnJobs {
         if let Some(jobs) = self.endpoints.get_mut(endpoint) {
             jobs.permits.take(&seen);
             jobs.problems = Some(seen.problems);
+            let order = self.orders.get(endpoint);
+            if order
+                .is_some_and(|order| order.serial == seen.serial && matches!(order.permit, Permit::Run(_)))
+            {
+                jobs.has_ended |= jobs.first_runs.iter().any(|(name, run)| seen.runs.get(name) != Some(run));
+                jobs.first_runs.extend(seen.runs);
+            }
         }
     }
 
@@ -143,6 +155,8 @@ impl EndpointJobs {
             tenure: None,
             problems: None,
             started: BTreeSet::new(),
+            first_runs: BTreeMap::new(),
+            has_ended: false,
             failed: BTreeMap::new(),
         }
     }
@@ -152,6 +166,8 @@ impl EndpointJobs {
             self.tenure.filter(|(before, _)| tenure.is_some_and(|tenure| tenure.since == before.since));
         if same.is_none() {
             self.started.clear();
+            self.first_runs.clear();
+            self.has_ended = false;
         }
         self.tenure = tenure.map(|tenure| (tenure, same.map_or(next, |(_, first)| first)));
     }
@@ -165,6 +181,8 @@ impl EndpointJobs {
         checked: Option<&ServiceSeen>,
     ) -> ServiceSeen {
         let held_for = now.since(tenure.since);
+        let is_steady = !self.has_ended && self.first_runs.contains_key(name);
+        let start_within = if is_steady { STEADY_START_WITHIN } else { START_WITHIN };
         match checked {
             None | Some(ServiceSeen::Unknown) => ServiceSeen::Unknown,
             Some(ServiceSeen::Healthy) => {
@@ -184,7 +202,7 @@ impl EndpointJobs {
                 };
                 match self.problem(name) {
                     Some(problem) => ServiceSeen::Down(problem),
-                    None if self.started.contains(name) || held_for >= START_WITHIN => {
+                    None if self.started.contains(name) || held_for >= start_within => {
                         ServiceSeen::Down(why.into())
                     }
                     None => ServiceSeen::Ailing(bounded_text(&format!("it has not started yet: {why}"))),

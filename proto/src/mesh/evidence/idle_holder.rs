@@ -19,7 +19,7 @@
 
 use crate::features::files::handover::{CALL_OFF_SINCE, ORDERED_SEND_MAX, SEND_MAX, STORE_SAVES_WITHIN};
 use crate::features::files::spec::FilesKind;
-use crate::features::jobs::observed::START_WITHIN;
+use crate::features::jobs::observed::STEADY_START_WITHIN;
 use crate::features::jobs::permits::FINISH_MAX;
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
@@ -128,7 +128,7 @@ impl Mesh {
         let undecided = |service: &Service| {
             let probes = u64::from(service.rise) + u64::from(service.fall);
             let probing = probes * (u64::from(service.every_ms) + u64::from(service.timeout_ms));
-            let starting = if service.job.is_some() { START_WITHIN.as_ms() } else { 0 };
+            let starting = if service.job.is_some() { STEADY_START_WITHIN.as_ms() } else { 0 };
             probing + starting + service.restart.as_ref().map_or(0, |restart| restart.patience_ms.into())
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));

@@ -41,7 +41,12 @@ pub(super) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     let is_fast = scene.protect()?;
     scene.lose_first_server(world)?;
     scene.unprotect(world)?;
-    ensure!(is_fast, "`protect` took over {TOOK_MAX:?}, or the visitor waited over {WAIT_MAX:?}");
+    // Only the shipped program is held to limits on time.
+    let is_shipped = matches!(world.program, crate::program::Program::Shipped { .. });
+    ensure!(
+        is_fast || !is_shipped,
+        "`protect` took over {TOOK_MAX:?}, or the visitor waited over {WAIT_MAX:?}"
+    );
     Ok(())
 }
 
