@@ -41,6 +41,7 @@ const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a database may take to follow, and to have a synchronous copy again.
 const PROTECTED_WITHIN: Duration = Duration::from_secs(120);
 const WRONG_PAGE: &str = "a page was wrong";
+const TOO_SLOW: &str = "that is longer than --within allows";
 
 /// Test failover for real: move an endpoint away and back
 ///
@@ -77,7 +78,7 @@ pub(super) struct DrillArgs {
 }
 
 /// `drill`: an endpoint was moved and moved back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 struct Drill {
     /// The endpoint's name.
     endpoint: String,
@@ -109,6 +110,8 @@ struct Drill {
     page_problem: Option<String>,
     /// Why the holder has called a move off.
     called_off: Option<String>,
+    /// Whether visitors waited longer than `--within`.
+    too_slow: bool,
     /// Whether both moves succeeded within the time limit, and the pages worked.
     passed: bool,
     /// Whether a signal ended the drill early. The endpoint is still moved back.
@@ -207,6 +210,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     // With DNS failover or without a visitor, `--within` limits the time until new visitors reach the server.
     let longest =
         at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
+    let too_slow = longest > args.within.or(longest);
     let answers = session.ask_again().await;
     let result = Drill {
         endpoint: endpoint.to_string(),
@@ -225,7 +229,8 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
             && page_problem.is_none()
             && there_ms.is_some()
             && back_ms.is_some()
-            && longest <= args.within.or(longest),
+            && !too_slow,
+        too_slow,
         page_problem,
         called_off,
         interrupted,
@@ -396,10 +401,11 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     })
 }
 
-/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways, and the pages
-/// worked.
+/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways in time, and the
+/// pages worked.
 pub(super) fn has_worked(result: &str) -> bool {
-    result.contains(", and back in ") && !result.contains("did not follow") && !result.contains(WRONG_PAGE)
+    result.contains(", and back in ")
+        && !["did not follow", WRONG_PAGE, TOO_SLOW].iter().any(|words| result.contains(words))
 }
 
 /// This text is also stored in the incident.
@@ -417,6 +423,9 @@ fn render(drill: &Drill) -> String {
     };
     if drill.routed {
         text.push_str(", until new visitors reached the server");
+    }
+    if drill.too_slow {
+        text.push_str(&format!("; {TOO_SLOW}"));
     }
     if let Some(why) = &drill.called_off {
         text.push_str(&format!("; the move was called off: {why}"));
@@ -441,4 +450,17 @@ fn render(drill: &Drill) -> String {
     }
     text.push_str(".\n");
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_result_of_a_drill_that_was_too_slow_or_called_off_is_no_success() {
+        let good = Drill { there_ms: Some(900), back_ms: Some(900), ..Drill::default() };
+        let slow = Drill { too_slow: true, ..good.clone() };
+        let called_off = Drill { there_ms: None, called_off: Some("why".into()), ..good.clone() };
+        assert_eq!([good, slow, called_off].map(|drill| has_worked(&render(&drill))), [true, false, false]);
+    }
 }

@@ -208,7 +208,7 @@ incident_kinds! {
         title: "rebuild of {node}",
         urgency: Normal, lines: Each, ends: WithProblem,
         meaning: "a server is being [replaced](away.md#rebuild)",
-        remedy: "if it stays open, read its last line. Afterwards, delete the old machine",
+        remedy: "if it stays open, read its last line. Afterwards, save what only the old machine has, and delete it",
     }
     Locked(node: NodeId) = "locked" {
         title: "{node} is locked by its provider",

@@ -298,7 +298,8 @@ sentences! {
         RebuildCreated { machine: String } = "the machine {machine} was created";
         RebuildJoined { name: Name } = "the new server has joined as {name}, and the old one is removed";
         RebuildWaits { node: String, what: String } = "{node} may not take over until it has {what}";
-        RebuildDone { name: Name } = "the new {name} is ready. The old machine still exists: delete it at its provider";
+        RebuildDone { name: Name } = "the new {name} is ready. The old machine still exists: delete it at its provider"
+            => "the new {name} is ready. The old machine still exists: save what only it has, then delete it at its provider";
         RebuildUnneeded { name: Name, machine: String }
             = "{name} is back, and stays. If your provider has a machine {machine}, delete it";
         RebuildNeverJoined { machine: String }
