@@ -53,8 +53,12 @@ impl State {
         self.plans.insert(endpoint.clone(), plan);
         if let Some(moved) = moved {
             let kind = IncidentKind::Move(endpoint.clone());
-            self.note(index, &kind, unix_ms, moved);
-            self.close(&kind, unix_ms, IncidentText::Serves { node: first });
+            let serves = IncidentText::Serves { node: first };
+            // Lists show only the last line, beside a title that speaks of a move.
+            let is_called_off = matches!(moved, IncidentText::MoveCalledOff { .. });
+            let (line, last_line) = if is_called_off { (serves, moved) } else { (moved, serves) };
+            self.note(index, &kind, unix_ms, line);
+            self.close(&kind, unix_ms, last_line);
         }
         Ok(Outcome::Done)
     }
