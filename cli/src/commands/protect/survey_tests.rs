@@ -84,7 +84,7 @@ fn survey_after(script: &str) -> Survey {
     let ran = Command::new("unshare")
         .args(["--mount", "--net", "sh", "-c", &both, &survey_script()])
         .output()
-        .unwrap();
+        .expect("unshare can be started");
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-    Survey::parse(&String::from_utf8_lossy(&ran.stdout)).unwrap()
+    Survey::parse(&String::from_utf8_lossy(&ran.stdout)).expect("the survey is well formed")
 }
