@@ -59,7 +59,7 @@ readonly simulations=(cores database detectors files golden jobs lease_search me
 
 # Prints the names of all test programs but these.
 test_programs_except() {
-    git ls-files --cached --others --exclude-standard |
+    git ls-files --cached --others --exclude-standard -- ":!*/src/*" |
         sed -nE 's,.*/tests/([a-z_]+)(/main)?\.rs$,\1,p' | sort -u | grep -vxFf <(printf '%s\n' "$@")
 }
 
