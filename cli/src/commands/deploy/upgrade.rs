@@ -160,7 +160,9 @@ async fn carry_out(access: &MeshAccess, planned: &Move) -> Result<(), Failure> {
     until(access, DECIDED_WITHIN, |agreement| planned.outcome(agreement, index).is_some()).await;
     match planned.outcome(&Agreement::of(&query_all(access, ASK_WITHIN).await), index) {
         Some(Outcome::CalledOff(why)) => Err(planned.called_off(&why)),
-        Some(Outcome::Moved) | None => Ok(()),
+        Some(Outcome::Moved) => Ok(()),
+        // The drain that follows could not be called off.
+        None => Err(Failure::Unknown(format!("{} has not moved yet: see `stead status`", planned.endpoint))),
     }
 }
 
