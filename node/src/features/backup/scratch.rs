@@ -100,7 +100,10 @@ const UNPACK: &str =
 const UNPACK_SQLITE: &str = r#"
 tar --extract --to-stdout > database
 cat > /dev/null
-damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1) || case $damage in *'no such collation'* | *'unknown function'* | *'no such function'*) damage= ;; esac
+damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1) || case $damage in
+    *'no such collation'* | *'unknown function'* | *'no such function'*) damage= ;;
+    '') damage='sqlite3 has ended without a result' ;;
+esac
 [ -z "$damage" ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
 answer=$(sqlite3 database "$QUERY")
 echo "$answer""#;
