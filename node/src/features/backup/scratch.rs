@@ -96,17 +96,31 @@ const CONTAINER_MARK: &str = "container";
 const UNPACK: &str =
     "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
 
-/// The same for the archive of a SQLite database. One that needs collations or functions of the application can only be opened.
+/// The same for the archive of a SQLite database. The query comes first, because the second check rewrites the schema.
 const UNPACK_SQLITE: &str = r#"
 tar --extract --to-stdout > database
 cat > /dev/null
-damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1) || case $damage in
-    *'no such collation'* | *'unknown function'* | *'no such function'*) damage= ;;
-    '') damage='sqlite3 has ended without a result' ;;
-esac
-[ -z "$damage" ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
 answer=$(sqlite3 database "$QUERY")
+first_damage() { damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1); }
+first_damage || case $damage in
+    *'no such collation'* | *'unknown function'* | *'no such function'*) sqlite3 database "$PLAIN_SCHEMA"; first_damage ;;
+    *) false ;;
+esac || damage=${damage:-sqlite3 has ended without a result}
+[ -z "$damage" ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
 echo "$answer""#;
+
+/// Declares each table and index as a table that needs no collation or function, so that `sqlite3` can check all pages. Of the
+/// tables, only those without a rowid have `index_info`.
+const PLAIN_SCHEMA: &str = "pragma writable_schema = on;
+create temp table trees as
+  select rootpage, type = 'index' or exists (select 1 from pragma_index_info(it.name)) as has_no_rowid
+  from sqlite_master it where rootpage > 0;
+delete from sqlite_master;
+insert into sqlite_master
+  select 'table', 't' || rootpage, 't' || rootpage, rootpage,
+    'create table t' || rootpage || case when has_no_rowid then '(a primary key) without rowid' else '(a)' end
+  from trees";
+const SQLITE_VARIABLES: [(&str, &str); 2] = [("FIRST_DAMAGE", FIRST_DAMAGE), ("PLAIN_SCHEMA", PLAIN_SCHEMA)];
 
 /// Starts a program in the new `directory` that restores the data `of` the site. Write the dump to it, and give its
 /// first line to [`judge`].
@@ -125,12 +139,7 @@ pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> 
     };
     let mut command = match site.databases.get(of).and_then(|spec| spec.installation.bridged()) {
         Some(bridged) => in_image_of(&bridged.container, directory, &script, &question(proof))?,
-        None => command(
-            directory,
-            &script,
-            &needed,
-            &[&question(proof)[..], &[("FIRST_DAMAGE", FIRST_DAMAGE)]].concat(),
-        )?,
+        None => command(directory, &script, &needed, &[question(proof), SQLITE_VARIABLES].concat())?,
     };
     Program::start(&mut command)
 }
@@ -219,4 +228,76 @@ pub(super) async fn remove(directory: &Path) -> Result<(), Error> {
             .await;
     }
     Program::start(&mut crate::base::disk::remove_command([directory]))?.finish().await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+
+    use stead_test_attribute::needs;
+
+    use super::*;
+
+    /// Page 3 is the root of the index.
+    const TABLES: &str = "pragma page_size = 4096;
+        create table names (name, lower as (lower(name)));
+        create index by_name on names (name collate nocase);
+        create table keys (key text collate nocase primary key) without rowid;
+        with recursive numbers(n) as (select 1 union select n + 1 from numbers where n < 3000) insert into names select n from numbers;
+        insert into keys select name from names;";
+    const WITH_OWN_COLLATION: &str = "pragma writable_schema = on;
+        update sqlite_master set sql = replace(replace(sql, 'nocase', 'own'), 'lower(', 'own(')";
+
+    #[needs("sqlite3")]
+    #[test]
+    fn a_damaged_page_fails_the_proof_even_if_the_database_needs_the_applications_collation() {
+        for schema in ["", WITH_OWN_COLLATION] {
+            let directory = with_database(&format!("{TABLES}{schema}"));
+            assert_eq!(prove(directory.path()), Ok("1\n".into()), "{schema}");
+
+            let file = fs::File::options().write(true).open(directory.path().join("live")).unwrap();
+            file.write_all_at(&[0xff; 64], 2 * 4_096 + 8).unwrap();
+
+            let error = prove(directory.path()).unwrap_err();
+            assert!(error.contains("the database is damaged"), "{schema}: {error}");
+        }
+    }
+
+    #[needs("sqlite3")]
+    #[test]
+    fn a_check_that_dies_without_a_word_fails_the_proof() {
+        let directory = with_database(TABLES);
+        let dying = directory.path().join("sqlite3");
+        // Written by another process, so that no thread of this one can have it open when it starts.
+        let script = "#!/bin/sh\ncase $2 in *integrity_check*) exit 137 ;; *) echo 1 ;; esac";
+        let mut writer = std::process::Command::new("sh");
+        assert!(
+            writer.args(["-c", "echo \"$1\" > \"$0\""]).arg(&dying).arg(script).status().unwrap().success()
+        );
+        fs::set_permissions(&dying, fs::Permissions::from_mode(0o755)).unwrap();
+
+        let error = prove(directory.path()).unwrap_err();
+
+        assert!(error.contains("ended without a result"), "{error}");
+    }
+
+    fn with_database(sql: &str) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        let mut sqlite3 = std::process::Command::new("sqlite3");
+        assert!(sqlite3.arg(directory.path().join("live")).arg(sql).status().unwrap().success());
+        directory
+    }
+
+    /// The answer, or the error. Programs in the directory come first.
+    fn prove(directory: &Path) -> Result<String, String> {
+        let script = format!("PATH=$PWD:$PATH; tar --create live | {{ {UNPACK_SQLITE}; }}");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-ec", &script]).current_dir(directory).envs(SQLITE_VARIABLES).env("QUERY", "select 1");
+        let output = shell.output().unwrap();
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into())
+        }
+    }
 }
