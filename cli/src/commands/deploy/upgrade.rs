@@ -10,7 +10,7 @@ use super::upgrader::Vouching;
 use crate::agreement::{Agreement, Answers};
 use crate::ask::{MeshAccess, query_all};
 use crate::commands::shared::change::holds_nothing;
-use crate::commands::shared::moves::{DECIDED_WITHIN, Move, Outcome};
+use crate::commands::shared::moves::{DECIDED_WITHIN, Move};
 use crate::exit::Failure;
 use crate::output::note;
 use crate::progress;
@@ -158,12 +158,7 @@ async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), F
 async fn carry_out(access: &MeshAccess, planned: &Move) -> Result<(), Failure> {
     let index = order(access, planned.act()).await?;
     until(access, DECIDED_WITHIN, |agreement| planned.outcome(agreement, index).is_some()).await;
-    match planned.outcome(&Agreement::of(&query_all(access, ASK_WITHIN).await), index) {
-        Some(Outcome::CalledOff(why)) => Err(planned.called_off(&why)),
-        Some(Outcome::Moved) => Ok(()),
-        // The drain that follows could not be called off.
-        None => Err(Failure::Unknown(format!("{} has not moved yet: see `stead status`", planned.endpoint))),
-    }
+    planned.result_of(planned.outcome(&Agreement::of(&query_all(access, ASK_WITHIN).await), index))
 }
 
 /// Returns its log index.

@@ -63,7 +63,12 @@ impl Move {
     pub(crate) async fn carry_out(&self, session: &Session) -> Result<(), Failure> {
         self.check(session).await?;
         let done = order(session, self.act(), &session.ask().await, String::new()).await?;
-        match self.wait(session, done.index).await {
+        self.result_of(self.wait(session, done.index).await)
+    }
+
+    /// A move that has not ended is a failure too, because a drain that followed it could not be called off.
+    pub(crate) fn result_of(&self, outcome: Option<Outcome>) -> Result<(), Failure> {
+        match outcome {
             Some(Outcome::Moved) => Ok(()),
             Some(Outcome::CalledOff(why)) => Err(self.called_off(&why)),
             None => Err(Failure::Unknown(format!("{} has not moved yet: see `stead status`", self.endpoint))),
@@ -167,4 +172,24 @@ pub(crate) async fn move_files_off(session: &Session, node: NodeId) -> Result<()
         planned.carry_out(session).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exit::Exit;
+    use crate::sample;
+
+    #[test]
+    fn only_a_move_that_has_arrived_lets_the_next_step_begin() {
+        let answers = sample::healthy();
+        let agreement = Agreement::of(&answers);
+        let holder = agreement.holding(&sample::name("www")).holder.unwrap();
+        let exit = |to| {
+            let planned = Move { endpoint: sample::name("www"), to };
+            planned.result_of(planned.outcome(&agreement, None)).map_err(|failure| failure.exit())
+        };
+        assert_eq!(exit(holder), Ok(()));
+        assert_eq!(exit(NodeId(holder.0 % 3 + 1)), Err(Exit::Unknown));
+    }
 }
