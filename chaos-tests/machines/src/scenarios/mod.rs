@@ -199,6 +199,19 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         WITH_WORDPRESS,
         hostile::play_with_mariadb,
     ),
+    // These two take longest, so the others run beside them.
+    on_trixie(
+        "protect-interrupted",
+        "Ctrl-C, a lost connection and an edited site.toml in each step of `stead protect`",
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::interrupted::interrupt(world, &cases::COMPOSE_BLOG),
+    ),
+    on_trixie(
+        "protect-undone",
+        "`stead unprotect` after Ctrl-C in each later step of `stead protect`",
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::interrupted::undo(world, &cases::COMPOSE_BLOG),
+    ),
     on_trixie(
         "protect-compose-shop",
         "`stead protect` for Django, Celery, PostgreSQL, Redis and SQLite in Compose",
@@ -243,18 +256,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "The same for four SQLite databases and certbot",
         cases::NOTES_IMAGES,
         |world| protect::play(world, &cases::NOTES),
-    ),
-    on_trixie(
-        "protect-interrupted",
-        "Ctrl-C, a lost connection and an edited site.toml in each step of `stead protect`",
-        cases::COMPOSE_BLOG_IMAGES,
-        |world| protect::interrupted::interrupt(world, &cases::COMPOSE_BLOG),
-    ),
-    on_trixie(
-        "protect-undone",
-        "`stead unprotect` after Ctrl-C in each later step of `stead protect`",
-        cases::COMPOSE_BLOG_IMAGES,
-        |world| protect::interrupted::undo(world, &cases::COMPOSE_BLOG),
     ),
     on_trixie(
         "protect-replaced",
