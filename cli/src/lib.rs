@@ -28,6 +28,7 @@ mod preflight;
 mod report;
 #[cfg(test)]
 mod sample;
+mod stored_text;
 mod words;
 
 /// The definition of the command line, for tools that check or generate documents.

@@ -3,7 +3,7 @@
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode};
+use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode, Sanction};
 use crate::render::{Paint, tone};
 use crate::view;
 use crate::words::{ago, list, now_unix_ms, span};
@@ -68,7 +68,7 @@ fn render_isolation(isolated: &IsolatedNode, paint: Paint, now_unix_ms: u64) -> 
 
 fn open(accused: &Accused, needed: usize, paint: Paint, now_unix_ms: u64) -> String {
     let Accused { node, open_ms, demoted, testimonies: accusations } = accused;
-    let isolates = accusations.iter().filter(|said| said.sanction == "isolate").count();
+    let isolates = accusations.iter().filter(|said| said.sanction == Sanction::Isolate).count();
     let word = paint.word(tone("accused"), "accused");
     let mut text = format!(
         "{node}: {word} for {}; {isolates} of {needed} accusations needed to isolate it\n",

@@ -4,6 +4,7 @@
 //! back: also after a failed takeover, an interrupt or a closed terminal. If this machine dies, the incident
 //! shows the command to run.
 
+use crate::stored_text::drill::{DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
 use super::shared::change::{order, until_within};
 use super::shared::moves::{Move, Outcome};
 use super::shared::session::{Interruption, Session, ms};
@@ -11,7 +12,7 @@ use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::features::{database, pages};
-use crate::json::{Document, Health};
+use crate::json::{Document, Health, DatabaseState, Verdict};
 use crate::output::note;
 use crate::visits::OutageProbe;
 use crate::words::{now_unix_ms, span};
@@ -40,8 +41,6 @@ const RESOLVE_EVERY: Duration = Duration::from_millis(200);
 const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a database may take to follow, and to have a synchronous copy again.
 const PROTECTED_WITHIN: Duration = Duration::from_secs(120);
-const WRONG_PAGE: &str = "a page was wrong";
-const TOO_SLOW: &str = "that is longer than --within allows";
 
 /// Test failover for real: move an endpoint away and back
 ///
@@ -298,7 +297,7 @@ async fn are_protected_on(session: &Session, databases: &[String], primary: &str
     let are_there = |agreement: &Agreement<'_>| {
         let all = database::view::databases(agreement);
         let mut wanted = all.iter().filter(|database| databases.contains(&database.name));
-        wanted.all(|database| database.state == "protected" && database.primary.as_deref() == Some(primary))
+        wanted.all(|database| database.state == DatabaseState::Protected && database.primary.as_deref() == Some(primary))
     };
     let what = format!("waiting until {} is protected on {primary}", databases.join(", "));
     databases.is_empty() || until_within(session, PROTECTED_WITHIN, &what, are_there).await
@@ -375,7 +374,7 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         return Err(refused(format!("{} could not take {endpoint} back: it {why}", holder.name)));
     }
     let candidates = view::why(agreement, endpoint).map(|why| why.candidates).unwrap_or_default();
-    let next = candidates.iter().find(|candidate| candidate.verdict == "next");
+    let next = candidates.iter().find(|candidate| candidate.verdict == Verdict::Next);
     let next = next.and_then(|next| state.member_named(&next.node));
     let next = next.ok_or_else(|| {
         refused(format!(
@@ -401,13 +400,6 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     })
 }
 
-/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways in time, and the
-/// pages worked.
-pub(super) fn has_worked(result: &str) -> bool {
-    result.contains(", and back in ")
-        && !["did not follow", WRONG_PAGE, TOO_SLOW].iter().any(|words| result.contains(words))
-}
-
 /// This text is also stored in the incident.
 fn render(drill: &Drill) -> String {
     let Drill { endpoint, from, to, there_ms, back_ms, visitors_waited_ms, unserved_ms, .. } = drill;
@@ -416,7 +408,7 @@ fn render(drill: &Drill) -> String {
             format!("the drill was interrupted; {endpoint} returned to {from} within {back} ms")
         }
         (Some(there), Some(back)) => {
-            format!("{endpoint} moved from {from} to {to} in {there} ms, and back in {back} ms")
+            format!("{endpoint} moved from {from} to {to} in {there} ms{HAS_RETURNED}{back} ms")
         }
         (None, Some(_)) => format!("{to} did not take {endpoint} over in time; {from} serves it again"),
         (_, None) => format!("{endpoint} did not return to {from}: run `stead move {endpoint} --to {from}`"),
@@ -436,7 +428,7 @@ fn render(drill: &Drill) -> String {
     match (drill.databases.join(", "), drill.databases_followed) {
         (names, _) if names.is_empty() => {}
         (names, true) => text.push_str(&format!("; database {names} followed both times")),
-        (names, false) => text.push_str(&format!("; database {names} did not follow: see `stead status`")),
+        (names, false) => text.push_str(&format!("; database {names} {DATABASE_STAYED}: see `stead status`")),
     }
     match visitors_waited_ms {
         Some(waited) => text.push_str(&format!("; visitors from this machine waited at most {waited} ms")),
@@ -455,6 +447,7 @@ fn render(drill: &Drill) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stored_text::drill::has_worked;
 
     #[test]
     fn the_stored_result_of_a_drill_that_was_too_slow_or_called_off_is_no_success() {

@@ -53,7 +53,7 @@ pub(super) fn render(services: &[Service], paint: Paint) -> String {
             table.row([
                 service.name.clone(),
                 at.node.clone(),
-                at.state.into(),
+                at.state.to_string(),
                 service.check.clone(),
                 service.restart.clone().unwrap_or_default(),
                 format!("{reason}{age}").trim().into(),

@@ -6,7 +6,7 @@
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Syn, Traffic};
+use crate::json::{Syn, Traffic, Alarm};
 use crate::output::{Output, printable, text};
 use crate::render::{Paint, Table, bars, traffic_findings};
 use crate::view::{self, SAMPLES_MAX, Trace, Traces};
@@ -201,7 +201,7 @@ fn row(node: &Traffic) -> [String; 13] {
     let alarm = inbound.map(|inbound| if inbound.shielded { "shielded" } else { alarm(inbound.alarm) });
     [
         node.node.clone(),
-        node.opinion.into(),
+        node.opinion.to_string(),
         posture(node),
         figure(out(|out| out.syn)),
         figure(out(|out| out.cut)),
@@ -218,17 +218,17 @@ fn row(node: &Traffic) -> [String; 13] {
 
 /// Uses the past tense for a stale report.
 fn posture(node: &Traffic) -> String {
-    let word = node.posture.replace('-', " ");
+    let word = node.posture.as_str().replace('-', " ");
     let is_old = node.age_ms.is_some_and(|age| age > PATIENCE.as_ms());
     if is_old { format!("was {word}") } else { word }
 }
 
 /// Empty without an alarm, so that the column is omitted.
-fn alarm(word: &'static str) -> &'static str {
-    match word {
-        "under-attack" => "flooded",
-        "blind" => "blind",
-        _ => "",
+const fn alarm(alarm: Alarm) -> &'static str {
+    match alarm {
+        Alarm::UnderAttack => "flooded",
+        Alarm::Blind => "blind",
+        Alarm::Quiet => "",
     }
 }
 

@@ -3,7 +3,7 @@
 use super::grid::{Cell, Grid, Row, faint, width, wrapped};
 use super::snapshot::Snapshot;
 use super::{Canvas, Item, Live};
-use crate::json::{Incident, Mesh, Node, Reach, Traffic};
+use crate::json::{Incident, Mesh, Node, Reach, Traffic, Liveness, Opinion};
 use crate::render::{Tone, bars, node_role, node_state};
 use crate::view::{SAMPLES_MAX, Trace};
 use crate::words::{ago, span};
@@ -57,7 +57,7 @@ fn endpoints(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
     for endpoint in &mesh.endpoints {
         let mut cells = vec![
             Cell::text(&endpoint.name),
-            Cell::text(endpoint.state.replace('-', " ")),
+            Cell::text(endpoint.state.as_str().replace('-', " ")),
             Cell::text(endpoint.holder.as_deref().unwrap_or("none")),
             Cell::text(endpoint.epoch.clone().unwrap_or_default()),
         ];
@@ -113,8 +113,8 @@ fn nodes(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
 /// The node's state according to the majority, unless its own answer differs or is missing.
 pub(super) fn state(node: &Node) -> String {
     match (node.opinion, node.liveness) {
-        ("differs" | "behind", _) if node.cut_off.is_none() => node.opinion.into(),
-        ("silent", Some("up") | None) => "silent".into(),
+        (Opinion::Differs | Opinion::Behind, _) if node.cut_off.is_none() => node.opinion.to_string(),
+        (Opinion::Silent, Some(Liveness::Up) | None) => "silent".into(),
         // No peer can confirm it, but the node itself answered.
         (_, None) if node.cut_off.is_none() && !node.drained => "up".into(),
         _ => node_state(node),

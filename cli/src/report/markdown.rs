@@ -1,7 +1,7 @@
 //! Renders a report as Markdown that is also readable as plain text.
 
 use super::DOWNTIME_MEANS;
-use crate::json::{Host, Incident, IsolatedNode, NodeInterval, Report, ReportTimeline};
+use crate::json::{Host, Incident, IsolatedNode, NodeInterval, Report, ReportTimeline, NodeCondition};
 use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
@@ -67,13 +67,15 @@ pub(super) fn ending(incident: &Incident) -> String {
     }
 }
 
-/// The display form of a node's `state`, whose JSON values are fixed.
-pub(super) fn state_label(state: &str) -> String {
+pub(super) fn state_label(state: &NodeCondition) -> String {
     match state {
-        "cut off" => "isolated".into(),
-        "silent" => "unreachable".into(),
-        "unwell" => "unhealthy".into(),
-        other => other.strip_prefix("well").map_or_else(|| other.into(), |rest| format!("healthy{rest}")),
+        NodeCondition::Isolated => "isolated".into(),
+        NodeCondition::Unreachable => "unreachable".into(),
+        NodeCondition::Drained => "drained".into(),
+        NodeCondition::Unhealthy => "unhealthy".into(),
+        NodeCondition::Disagrees => "disagrees".into(),
+        NodeCondition::Healthy(serves) if serves.is_empty() => "healthy".into(),
+        NodeCondition::Healthy(serves) => format!("healthy, serves {}", serves.join(", ")),
     }
 }
 
@@ -81,11 +83,11 @@ pub(super) fn state_label(state: &str) -> String {
 pub(super) fn security(host: &Host) -> [String; 4] {
     [
         match host.banned {
-            0 => host.firewall.into(),
+            0 => host.firewall.to_string(),
             banned => format!("{}, {banned} banned", host.firewall),
         },
         match host.changes {
-            0 => host.integrity.into(),
+            0 => host.integrity.to_string(),
             changes => format!("{changes} changed"),
         },
         host.login.replace('-', " "),

@@ -17,6 +17,8 @@ pub(crate) use markdown::markdown;
 pub(crate) use page::page;
 pub(crate) use summary::account;
 
+use stead_proto::incident::IncidentKind;
+
 /// Agents see the site from inside, so their figure can be below that of a visitor.
 const DOWNTIME_MEANS: &str = "Downtime is the time in which no server served the endpoint, or its services or main page failed there. \
     Visitors can also fail while answers are slow, or while they use an old DNS answer.";
@@ -34,6 +36,11 @@ impl Period {
         let ms = self.until.saturating_sub(self.since);
         if ms == 0 { 1 } else { ms }
     }
+}
+
+/// Whether an incident records an operator's command or a routine change.
+const fn is_routine(kind: &IncidentKind) -> bool {
+    matches!(kind, IncidentKind::Move(_) | IncidentKind::Voters | IncidentKind::Roster)
 }
 
 #[cfg(test)]

@@ -11,8 +11,6 @@ use std::fmt::Write as _;
 const STYLE: &str = include_str!("page.css");
 /// Further lines of an incident are collapsed.
 const LINES_SHOWN: usize = 4;
-/// Routine incident kinds.
-const ROUTINE_KINDS: [&str; 3] = ["move", "voters", "roster"];
 
 pub(crate) fn page(report: &Report) -> String {
     let period = Period { since: report.since_unix_ms, until: report.until_unix_ms };
@@ -170,7 +168,7 @@ fn timeline(report: &Report) -> String {
 }
 
 fn incident(one: &Incident) -> String {
-    let class = match (one.open, ROUTINE_KINDS.contains(&one.matter)) {
+    let class = match (one.open, super::is_routine(&one.matter)) {
         (true, _) => "open",
         (false, true) => "quiet",
         (false, false) => "over",

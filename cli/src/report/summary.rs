@@ -1,18 +1,12 @@
 //! Builds a report from the agreed state and the nodes' histories. No I/O.
 
-use super::Period;
+use super::{Period, is_routine};
 use super::highlights::{highlights, impaired, leftovers, rebuilt};
 use crate::agreement::Agreement;
-use crate::json::{
-    Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint,
-    ReportedNode,
-};
+use crate::json::{Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, EndpointState, NodeCondition, Opinion};
 use crate::view;
 use crate::words::{date, list, span};
 use stead_proto::state::State;
-
-/// Incident kinds that record operator commands or routine changes.
-const ROUTINE_KINDS: [&str; 3] = ["move", "voters", "roster"];
 
 /// Builds the report, shortening `period` to the part for which there is data.
 pub(crate) fn account(
@@ -123,17 +117,20 @@ fn reported(node: &Node, course: &ReportTimeline) -> ReportedNode {
     }
 }
 
-fn state_of(node: &Node) -> String {
-    let word = match node {
-        Node { cut_off: Some(_), .. } => "cut off",
-        Node { opinion: "silent", .. } => "silent",
-        Node { drained: true, .. } => "drained",
-        Node { unwell: faults, .. } if !faults.is_empty() => "unwell",
-        Node { opinion: "differs", .. } => "disagrees",
-        Node { serves, .. } if !serves.is_empty() => return format!("well, serves {}", serves.join(", ")),
-        _ => "well",
-    };
-    word.into()
+fn state_of(node: &Node) -> NodeCondition {
+    if node.cut_off.is_some() {
+        NodeCondition::Isolated
+    } else if node.opinion == Opinion::Silent {
+        NodeCondition::Unreachable
+    } else if node.drained {
+        NodeCondition::Drained
+    } else if !node.unwell.is_empty() {
+        NodeCondition::Unhealthy
+    } else if node.opinion == Opinion::Differs {
+        NodeCondition::Disagrees
+    } else {
+        NodeCondition::Healthy(node.serves.clone())
+    }
 }
 
 /// The key facts in a few sentences. The first is the headline.
@@ -145,8 +142,8 @@ fn summary(report: &Report, mesh: &Mesh, state: &State, period: Period) -> Vec<S
         format!("Server {} was isolated by {} on {}.", one.node, list(&one.by), date(one.unix_ms))
     }));
     told.extend(rebuilt(state, period));
-    let events = report.incidents.iter().filter(|one| !ROUTINE_KINDS.contains(&one.matter)).count();
-    let open = report.incidents.iter().filter(|one| one.open && !ROUTINE_KINDS.contains(&one.matter)).count();
+    let events = report.incidents.iter().filter(|one| !is_routine(&one.matter)).count();
+    let open = report.incidents.iter().filter(|one| one.open && !is_routine(&one.matter)).count();
     told.push(match (events, open) {
         (0, _) => "There were no notable incidents.".into(),
         (1, 0) => "There was 1 notable incident; it is closed.".into(),
@@ -167,7 +164,7 @@ fn now(report: &Report, mesh: &Mesh) -> String {
     if mesh.health == Health::NoQuorum {
         return "The mesh has no quorum: the site may still be served, but nothing can be changed.".into();
     }
-    let bad: Vec<&ReportedEndpoint> = report.endpoints.iter().filter(|one| one.state != "served").collect();
+    let bad: Vec<&ReportedEndpoint> = report.endpoints.iter().filter(|one| one.state != EndpointState::Served).collect();
     match bad.as_slice() {
         [] if report.endpoints.is_empty() => "The mesh is running, but no endpoint is configured yet.".into(),
         [] => {
@@ -184,10 +181,10 @@ fn now(report: &Report, mesh: &Mesh) -> String {
             let told: Vec<String> = bad
                 .iter()
                 .map(|one| match one.state {
-                    "holding-page" => format!("visitors of {} see the holding page", one.name),
-                    "contested" => format!("several servers claim to serve {}", one.name),
-                    "unsure" => format!("it is unclear which server serves {}", one.name),
-                    _ => format!("{} is not served", one.name),
+                    EndpointState::HoldingPage => format!("visitors of {} see the holding page", one.name),
+                    EndpointState::Contested => format!("several servers claim to serve {}", one.name),
+                    EndpointState::Unsure => format!("it is unclear which server serves {}", one.name),
+                    EndpointState::Vacant | EndpointState::Served => format!("{} is not served", one.name),
                 })
                 .collect();
             format!("The site has a problem: {}.", told.join(", "))

@@ -12,13 +12,14 @@
 //! **Invariant.** Before version 2, no agent closes a port or restarts anything, so a mesh that cannot form leaves the
 //! site as it is. The mesh's state shows which step is next, so a later run continues there.
 
+use stead_proto::incident::IncidentKind;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until, until_within};
 use crate::commands::shared::servers::checks::deadline;
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
 use crate::features::firewall::trial as firewall_trial;
-use crate::json::{Endpoint, Incident};
+use crate::json::{Endpoint, Incident, EndpointState};
 use crate::output::note;
 use crate::site_file::{SiteFile, write};
 use crate::view;
@@ -173,8 +174,8 @@ async fn drain_all_but(session: &Session, kept: &BTreeSet<&Name>) -> Result<(), 
 async fn wait_for_holders(session: &Session) -> Result<(), Failure> {
     let are_held = |mesh: &Agreement<'_>| {
         let shown = view::mesh(mesh);
-        let is_held = |endpoint: &Endpoint| matches!(endpoint.state, "served" | "holding-page");
-        let is_vacant = |incident: &Incident| incident.matter == "vacant";
+        let is_held = |endpoint: &Endpoint| matches!(endpoint.state, EndpointState::Served | EndpointState::HoldingPage);
+        let is_vacant = |incident: &Incident| matches!(incident.matter, IncidentKind::Vacant(_));
         !shown.endpoints.is_empty()
             && shown.endpoints.iter().all(is_held)
             && !shown.incidents.iter().any(is_vacant)

@@ -2,7 +2,7 @@
 
 use super::plan::{Fate, Plan};
 use super::survey::Survey;
-use crate::json::Document;
+use crate::json::{Document, word_enums};
 use crate::render::{Paint, Table};
 use crate::words::{list, size, terminal_safe};
 use serde::Serialize;
@@ -34,10 +34,22 @@ struct Place {
     used_by: String,
     /// `null` if it was not measured.
     bytes: Option<u64>,
-    /// `database`, `sqlite`, `redis`, `directory`, `release`, `cache` or `uncovered`.
-    fate: &'static str,
+    fate: Coverage,
     /// Why it is `uncovered`.
     why: Option<String>,
+}
+
+word_enums! {
+    /// How stead copies a place.
+    enum Coverage {
+        Database = "database",
+        Sqlite = "sqlite",
+        Redis = "redis",
+        Directory = "directory",
+        Release = "release",
+        Cache = "cache",
+        Uncovered = "uncovered",
+    }
 }
 
 /// `protect`.
@@ -66,13 +78,13 @@ impl Shown {
     pub(super) fn of(server: &str, plan: &Plan, survey: &Survey) -> Self {
         let place = |place: &super::plan::Place| {
             let (fate, why) = match &place.fate {
-                Fate::Database(_) => ("database", None),
-                Fate::Sqlite { .. } => ("sqlite", None),
-                Fate::Redis { .. } => ("redis", None),
-                Fate::Directory { .. } => ("directory", None),
-                Fate::Release => ("release", None),
-                Fate::Cache => ("cache", None),
-                Fate::Uncovered(why) => ("uncovered", Some(why.clone())),
+                Fate::Database(_) => (Coverage::Database, None),
+                Fate::Sqlite { .. } => (Coverage::Sqlite, None),
+                Fate::Redis { .. } => (Coverage::Redis, None),
+                Fate::Directory { .. } => (Coverage::Directory, None),
+                Fate::Release => (Coverage::Release, None),
+                Fate::Cache => (Coverage::Cache, None),
+                Fate::Uncovered(why) => (Coverage::Uncovered, Some(why.clone())),
             };
             let bytes = survey.places.get(&place.path).map(|facts| facts.kb.saturating_mul(1_024));
             Place { path: place.path.clone(), used_by: place.user.clone(), bytes, fate, why }
@@ -95,12 +107,12 @@ impl Shown {
         let mut table = Table::new(["data", "used by", "size", "with stead"]);
         for Place { path, used_by, bytes, fate, .. } in &self.places {
             let how = match *fate {
-                "database" => "follows with every commit; backed up",
-                "sqlite" | "directory" => "follows within seconds; backed up",
-                "redis" => "follows as it is saved; backed up",
-                "release" => "copied by `stead sync`",
-                "cache" => "a cache; not copied",
-                _ => "NOT COVERED",
+                Coverage::Database => "follows with every commit; backed up",
+                Coverage::Sqlite | Coverage::Directory => "follows within seconds; backed up",
+                Coverage::Redis => "follows as it is saved; backed up",
+                Coverage::Release => "copied by `stead sync`",
+                Coverage::Cache => "a cache; not copied",
+                Coverage::Uncovered => "NOT COVERED",
             };
             table.row([
                 terminal_safe(path),

@@ -45,8 +45,17 @@ impl Stage {
         format!("{}{}", self.header(), write(&self.site(whole)))
     }
 
+    /// A mesh stores these words, so they never change.
     fn header(self) -> String {
-        format!("{PROTECT_SITE}# Stage: {self:?}\n")
+        let word = match self {
+            Self::Mesh => "Mesh",
+            Self::Copies => "Copies",
+            Self::Databases => "Databases",
+            Self::Standby => "Standby",
+            Self::Relay => "Relay",
+            Self::Whole => "Whole",
+        };
+        format!("{PROTECT_SITE}# Stage: {word}\n")
     }
 
     fn site(self, whole: &Site) -> Site {

@@ -396,7 +396,7 @@ impl Steps<'_> {
         let are_served = |mesh: &Agreement<'_>| {
             databases(mesh)
                 .iter()
-                .all(|database| database.servers.iter().any(|server| server.state == "primary"))
+                .all(|database| database.servers.iter().any(|server| server.state == Some(stead_proto::features::database::Stage::Primary)))
         };
         wait(session, SOON, "the databases are served", are_served).await?;
         up(|managed| managed.jobs.iter().copied().collect()).await

@@ -1,5 +1,6 @@
 //! Planned moves of a site with files. One that would leave changes behind is refused, or called off by the holder.
 
+use crate::json::Verdict;
 use super::change::{order, until, until_within};
 use super::session::Session;
 use crate::agreement::Agreement;
@@ -41,7 +42,7 @@ impl Move {
                 continue;
             }
             let candidates = view::why(agreement, endpoint).map(|why| why.candidates).unwrap_or_default();
-            let next = candidates.iter().find(|candidate| candidate.verdict == "next");
+            let next = candidates.iter().find(|candidate| candidate.verdict == Verdict::Next);
             match next.and_then(|next| state.member_named(&next.node)) {
                 Some(next) => all.push(Self { endpoint: endpoint.clone(), to: next.id }),
                 None if state.site.files_written_by(endpoint).next().is_none() => {}

@@ -1,5 +1,6 @@
 //! The site's backups in `status` and `backup`.
 
+use crate::json::word_enums;
 use serde::Serialize;
 
 /// One backup on one of the nodes that make it.
@@ -9,8 +10,7 @@ pub struct Backup {
     pub name: String,
     /// The node's name.
     pub node: String,
-    /// `ok`, `failing`, `pending` before the first snapshot, or `unknown` without a recent report.
-    pub state: &'static str,
+    pub state: BackupState,
     /// `idle`, `dumping`, `copying`, `checking`, `restoring` or `pruning`.
     pub step: &'static str,
     /// How much of a dump that step has passed on.
@@ -40,4 +40,16 @@ pub struct Snapshot {
     pub unix_ms: u64,
     /// Its size before compression.
     pub bytes: u64,
+}
+
+word_enums! {
+    /// Whether a node makes a backup.
+    pub enum BackupState {
+        Ok = "ok",
+        Failing = "failing",
+        /// There is no snapshot yet.
+        Pending = "pending",
+        /// There is no recent report.
+        Unknown = "unknown",
+    }
 }

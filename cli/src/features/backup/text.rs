@@ -11,7 +11,7 @@ pub(crate) fn table(backups: &[Backup], paint: Paint, now_unix_ms: u64) -> Strin
         table.row([
             one.name.clone(),
             one.node.clone(),
-            one.state.into(),
+            one.state.to_string(),
             age(one.newest.as_ref().map(|newest| newest.unix_ms)),
             one.newest.as_ref().map(|newest| size(newest.bytes)).unwrap_or_default(),
             one.count.to_string(),

@@ -1,6 +1,6 @@
 //! Each backup, on each server that makes it.
 
-use super::json::{Backup, Snapshot};
+use super::json::{Backup, BackupState, Snapshot};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::features::backup::{self, BackupSeen};
@@ -48,10 +48,10 @@ fn backup(agreement: &Agreement<'_>, state: &State, name: &Name, node: &str) -> 
         name: name.to_string(),
         node: node.into(),
         state: match (&problem, reported, &seen.newest) {
-            (Some(_), ..) => "failing",
-            (None, None, _) => "unknown",
-            (None, Some(_), None) => "pending",
-            (None, Some(_), Some(_)) => "ok",
+            (Some(_), ..) => BackupState::Failing,
+            (None, None, _) => BackupState::Unknown,
+            (None, Some(_), None) => BackupState::Pending,
+            (None, Some(_), Some(_)) => BackupState::Ok,
         },
         step: seen.step.as_str(),
         step_bytes: seen.step_bytes,

@@ -1,6 +1,6 @@
 //! `stead database`: the two decisions about a database that only an operator may make.
 
-use super::json::Database;
+use super::json::{Database, DatabaseState};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, finish, order, until};
 use crate::commands::shared::lookup::no_such_node;
@@ -84,7 +84,7 @@ pub(crate) async fn run(session: &Session, command: &DatabaseCommand) -> Result<
     let mut done = order(session, Act::ForcePrimary { database, node }, &answers, text).await?;
     let serves = |agreement: &Agreement<'_>| {
         copy.find(agreement)
-            .is_ok_and(|(_, now)| now.primary.as_deref() == Some(on.as_str()) && now.state != "down")
+            .is_ok_and(|(_, now)| now.primary.as_deref() == Some(on.as_str()) && now.state != DatabaseState::Down)
     };
     done.carried_out = Some(until(session, &format!("waiting until {on} serves the database"), serves).await);
     finish(session, &done)
@@ -106,13 +106,13 @@ impl CopyArgs {
 /// What the operator must accept, or why the promotion is refused.
 fn loss(database: &Database, node: &str) -> Result<String, String> {
     let (name, primary) = (&database.name, database.primary.as_deref().unwrap_or("its server"));
-    if database.state != "down" {
+    if database.state != DatabaseState::Down {
         return Err(format!(
             "{name} is {}, not down. To move it without a loss, run `stead drain {primary}`",
             database.state
         ));
     }
-    let server = database.servers.iter().find(|server| server.node == node && server.state != "unknown");
+    let server = database.servers.iter().find(|server| server.node == node && server.state.is_some());
     let server = server
         .ok_or_else(|| format!("{node} keeps no copy of {name}, or does not answer. See `stead status`"))?;
     let behind = server.behind_bytes.map(|bytes| format!("{bytes} bytes of the log"));

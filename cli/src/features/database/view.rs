@@ -1,6 +1,6 @@
 //! Each database, with its primary and copies.
 
-use super::json::{Database, DatabaseServer};
+use super::json::{Database, DatabaseServer, DatabaseState};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::features::database::spec::{DatabaseSpec, Engine};
@@ -32,7 +32,7 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
         let behind = positions.map(|(its, own)| its.lsn.saturating_sub(own.lsn));
         DatabaseServer {
             node: state.name_of(node),
-            state: stage.map_or("unknown", Stage::as_str),
+            state: stage,
             synchronous: record.is_some_and(can_take_over),
             copied_percent: if let Some(Stage::Copying { percent }) = stage { Some(percent) } else { None },
             behind_bytes: behind.filter(|_| spec.engine() == Engine::Postgres),
@@ -42,13 +42,13 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
     let servers: Vec<DatabaseServer> = state.database_servers(name).into_iter().map(server).collect();
     let primary = record.map(|record| state.name_of(record.primary));
     let serves = servers.iter().any(|server| {
-        Some(&server.node) == primary.as_ref() && matches!(server.state, "primary" | "switching")
+        Some(&server.node) == primary.as_ref() && matches!(server.state, Some(Stage::Primary | Stage::Switching))
     });
     let has_copy = servers.iter().any(|server| server.synchronous);
     let is_unsafe = |seen: &DatabaseSeen| matches!(seen.problem, Some(Problem::Setting(_)));
     let (word, problem) = match &primary {
         None => {
-            ("pending", Some(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")))
+            (DatabaseState::Pending, Some(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")))
         }
         // The primary's own problem says why.
         Some(_)
@@ -56,17 +56,17 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
                 && has_copy
                 && record.and_then(|record| recent(record.primary)).is_some_and(is_unsafe) =>
         {
-            ("unprotected", None)
+            (DatabaseState::Unprotected, None)
         }
-        Some(_) if serves && has_copy => ("protected", None),
+        Some(_) if serves && has_copy => (DatabaseState::Protected, None),
         Some(node) if serves => (
-            "unprotected",
+DatabaseState::Unprotected,
             Some(format!(
                 "Database {name} has no synchronous copy now. If {node} fails, it is down until {node} is back."
             )),
         ),
         Some(node) => (
-            "down",
+            DatabaseState::Down,
             Some(format!(
                 "Database {name} is down, because {node} does not serve it. If no copy takes over within seconds, repair {node}, or run \
              `stead database promote {name} --on SERVER --accept-loss`."

@@ -1,5 +1,6 @@
 //! The site's directories in `status`.
 
+use crate::json::word_enums;
 use serde::Serialize;
 
 /// One directory on one of the nodes that share it.
@@ -9,8 +10,7 @@ pub struct Files {
     pub name: String,
     /// The node's name.
     pub node: String,
-    /// `ok`, `copying`, `failing`, or `unknown` without a recent report.
-    pub state: &'static str,
+    pub state: FilesState,
     /// How many files the node has.
     pub count: u32,
     /// Their size.
@@ -23,4 +23,15 @@ pub struct Files {
     pub behind_ms: Option<u32>,
     /// What is wrong and what to do about it.
     pub problem: Option<String>,
+}
+
+word_enums! {
+    /// Whether a node has the files of the others.
+    pub enum FilesState {
+        Ok = "ok",
+        Copying = "copying",
+        Failing = "failing",
+        /// There is no recent report.
+        Unknown = "unknown",
+    }
 }

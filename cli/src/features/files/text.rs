@@ -11,7 +11,7 @@ pub(crate) fn table(all: &[Files], paint: Paint) -> String {
         table.row([
             one.name.clone(),
             one.node.clone(),
-            one.state.into(),
+            one.state.to_string(),
             one.count.to_string(),
             size(one.bytes),
             one.skipped.to_string(),

@@ -1,6 +1,6 @@
 //! Each directory, on each server that shares it.
 
-use super::json::Files;
+use super::json::{Files, FilesState};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::id::{Name, NodeId};
@@ -20,10 +20,10 @@ fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Fil
     Files {
         name: name.to_string(),
         state: match (reported, &seen.problem) {
-            (None, _) => "unknown",
-            (Some(_), Some(_)) => "failing",
-            (Some(_), None) if has_all => "ok",
-            (Some(_), None) => "copying",
+            (None, _) => FilesState::Unknown,
+            (Some(_), Some(_)) => FilesState::Failing,
+            (Some(_), None) if has_all => FilesState::Ok,
+            (Some(_), None) => FilesState::Copying,
         },
         count: seen.files,
         bytes: seen.bytes,

@@ -1,5 +1,6 @@
 //! `stead notify`: lists the recipients of notifications, and tests delivery.
 
+use super::json::RecipientState;
 use super::json::Recipient;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until_within};
@@ -56,7 +57,7 @@ async fn show(session: &Session) -> Result<Exit, Failure> {
     let (state, exit) = state(&agreement)?;
     let all = Recipients { recipients: super::view::recipients(&agreement, state) };
     session.output.document(&all, |all| render(&all.recipients, session.output.paint))?;
-    Ok(if all.recipients.iter().any(|one| one.state == "failing") { Exit::Degraded } else { exit })
+    Ok(if all.recipients.iter().any(|one| one.state == RecipientState::Failing) { Exit::Degraded } else { exit })
 }
 
 async fn test(session: &Session) -> Result<Exit, Failure> {
@@ -76,7 +77,7 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
         agreement.quorum
             && super::view::recipients(agreement, state)
                 .iter()
-                .all(|one| !is_test_pending(state, &one.name) || one.state == "failing")
+                .all(|one| !is_test_pending(state, &one.name) || one.state == RecipientState::Failing)
     };
     let within = session.timeout().unwrap_or(ARRIVE_WITHIN);
     until_within(session, within, "waiting until the test notification has arrived", settled).await;
@@ -107,7 +108,7 @@ fn render(recipients: &[Recipient], paint: Paint) -> String {
             (Some(why), Some(ms)) => format!("for {}: {why}", span(ms)),
             _ => String::new(),
         };
-        table.row([one.name.clone(), one.by.into(), one.to.clone(), one.state.into(), why]);
+        table.row([one.name.clone(), one.by.into(), one.to.clone(), one.state.to_string(), why]);
     }
     table.render(paint)
 }

@@ -1,5 +1,6 @@
 //! Recipients of notifications as JSON.
 
+use crate::json::word_enums;
 use serde::Serialize;
 
 /// A recipient and its delivery state.
@@ -11,12 +12,22 @@ pub struct Recipient {
     pub by: &'static str,
     /// The destination without secrets: a host, the path of a file on each node, or mail addresses.
     pub to: String,
-    /// `told` (all delivered), `waiting` (a notification is pending), or `failing`.
-    pub state: &'static str,
+    pub state: RecipientState,
     /// The number of incidents with undelivered notifications.
     pub waiting: usize,
     /// Why the leader's last attempt failed.
     pub failing: Option<String>,
     /// For how long attempts have failed.
     pub failing_ms: Option<u64>,
+}
+
+word_enums! {
+    /// Whether a recipient gets its notifications.
+    pub enum RecipientState {
+        /// All are delivered.
+        Told = "told",
+        /// A notification is pending.
+        Waiting = "waiting",
+        Failing = "failing",
+    }
 }

@@ -1,6 +1,6 @@
 //! The recipients of notifications and their delivery state.
 
-use super::json::Recipient;
+use super::json::{Recipient, RecipientState};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::features::notify::{Channel, RecipientSeen, Secret, Style};
@@ -25,9 +25,9 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
                 by,
                 to,
                 state: match (waiting, failing) {
-                    (0, _) => "told",
-                    (_, Some(_)) => "failing",
-                    (_, None) => "waiting",
+                    (0, _) => RecipientState::Told,
+                    (_, Some(_)) => RecipientState::Failing,
+                    (_, None) => RecipientState::Waiting,
                 },
                 waiting,
                 failing: failing.map(|(why, _)| terminal_safe(why)).filter(|_| waiting > 0),

@@ -1,6 +1,6 @@
 //! The table of pages.
 
-use super::json::Page;
+use super::json::{Page, PageState};
 use crate::render::{Paint, Table};
 
 /// A table with one row for each page, after an empty line; or nothing.
@@ -16,7 +16,7 @@ pub(crate) fn table(pages: &[Page], paint: Paint) -> String {
         let on_servers = || pages.iter().filter(|other| (&other.endpoint, &other.url) == key);
         let states: Vec<String> =
             on_servers().map(|other| format!("{} {}", other.node, other.state)).collect();
-        let best = on_servers().find(|other| other.state == "ok");
+        let best = on_servers().find(|other| other.state == PageState::Ok);
         let status = best.and_then(|best| best.status).map(|status| status.to_string());
         let title = best.and_then(|best| best.title.clone());
         table.row([

@@ -1,6 +1,6 @@
 //! The pages of a mesh and their problems, from the reports of its servers.
 
-use super::json::Page;
+use super::json::{Page, PageState};
 use crate::agreement::{Agreement, node_name};
 use crate::words::{list, terminal_safe};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,15 +58,15 @@ pub(crate) fn pages(agreement: &Agreement<'_>) -> Vec<Page> {
     all
 }
 
-fn state_of(page: &PageSeen) -> &'static str {
+fn state_of(page: &PageSeen) -> PageState {
     match (&page.problem, &page.look) {
-        (Some(problem), _) if problem.is_failure() => "fails",
-        (Some(Problem::Blocked | Problem::NotForwarded), _) => "unreachable",
-        (Some(_), _) => "differs",
-        (None, _) if page.is_missing() => "missing",
-        (None, Some(look)) if page.fetches > 0 && look.content.is_some() => "ok",
-        (None, Some(_)) if page.fetches > 0 => "open",
-        (None, _) => "unknown",
+        (Some(problem), _) if problem.is_failure() => PageState::Fails,
+        (Some(Problem::Blocked | Problem::NotForwarded), _) => PageState::Unreachable,
+        (Some(_), _) => PageState::Differs,
+        (None, _) if page.is_missing() => PageState::Missing,
+        (None, Some(look)) if page.fetches > 0 && look.content.is_some() => PageState::Ok,
+        (None, Some(_)) if page.fetches > 0 => PageState::Open,
+        (None, _) => PageState::Unknown,
     }
 }
 

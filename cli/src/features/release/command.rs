@@ -1,6 +1,6 @@
 //! `stead sync`.
 
-use super::json::Releases;
+use super::json::{ReleaseState, Releases};
 use super::newer::{self, Loss};
 use super::{compare, text, view};
 use crate::agreement::{Agreement, Answers};
@@ -183,7 +183,7 @@ fn question(
     accepted: &[String],
 ) -> String {
     let from = &releases.from;
-    let differing = Vec::from_iter(releases.servers.iter().filter(|server| server.state == "differs"));
+    let differing = Vec::from_iter(releases.servers.iter().filter(|server| server.state == ReleaseState::Differs));
     let mut sentences =
         vec![format!("The release of {from} will be the approved one, which a rebuilt server gets.")];
     if !differing.is_empty() {
@@ -277,9 +277,9 @@ fn goes_on(why: &str) -> Failure {
 }
 
 fn is_done(releases: &Releases) -> bool {
-    releases.approved && releases.servers.iter().all(|server| server.state != "differs")
+    releases.approved && releases.servers.iter().all(|server| server.state != ReleaseState::Differs)
 }
 
 fn exit(releases: &Releases) -> Exit {
-    if releases.servers.iter().all(|server| server.state == "same") { Exit::Ok } else { Exit::Degraded }
+    if releases.servers.iter().all(|server| server.state == ReleaseState::Same) { Exit::Ok } else { Exit::Degraded }
 }

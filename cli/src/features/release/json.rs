@@ -1,6 +1,6 @@
 //! `stead sync` as JSON.
 
-use crate::json::Document;
+use crate::json::{Document, word_enums};
 use serde::Serialize;
 
 /// `sync`: the release of each server, beside that of the source.
@@ -16,8 +16,7 @@ pub(super) struct Releases {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Server {
     pub(super) node: String,
-    /// `same`, `differs`, or `unknown` with a `problem`.
-    pub(super) state: &'static str,
+    pub(super) state: ReleaseState,
     /// `null` if it is not known.
     pub(super) fingerprint: Option<String>,
     /// The first 1,000.
@@ -26,8 +25,8 @@ pub(super) struct Server {
     pub(super) difference_count: u32,
     /// In words that follow the server's name.
     pub(super) problem: Option<String>,
-    /// What this command has done there: `installed`, `installed-untested` on a standby that fetches no pages, `failed`, or `null`.
-    pub(super) result: Option<&'static str>,
+    /// What this command has done there; `null` if nothing.
+    pub(super) result: Option<SyncResult>,
     /// Why it has failed.
     pub(super) failure: Option<String>,
 }
@@ -42,4 +41,24 @@ pub(super) struct Difference {
 
 impl Document for Releases {
     const KIND: &'static str = "sync";
+}
+
+word_enums! {
+    /// The release of a server, compared with that of the source.
+    pub(super) enum ReleaseState {
+        Same = "same",
+        Differs = "differs",
+        /// The server has a `problem`.
+        Unknown = "unknown",
+    }
+}
+
+word_enums! {
+    /// How a sync has ended on one server.
+    pub(super) enum SyncResult {
+        Installed = "installed",
+        /// The server is a standby that fetches no pages.
+        InstalledUntested = "installed-untested",
+        Failed = "failed",
+    }
 }

@@ -1,6 +1,6 @@
 //! What the comparisons of the servers say.
 
-use super::json::{Difference, Releases, Server};
+use super::json::{Difference, ReleaseState, Releases, Server, SyncResult};
 use super::newer::{self, Loss};
 use crate::agreement::Agreement;
 use crate::words::{hex, terminal_safe};
@@ -65,18 +65,18 @@ pub(super) fn releases(
 
 fn server(node: String, comparison: &Comparison, ending: Option<&Ending>) -> Server {
     let (result, failure) = match ending {
-        Some(Ending::Tested) => (Some("installed"), None),
-        Some(Ending::Untested) => (Some("installed-untested"), None),
-        Some(Ending::Failed(why)) => (Some("failed"), Some(terminal_safe(why))),
+        Some(Ending::Tested) => (Some(SyncResult::Installed), None),
+        Some(Ending::Untested) => (Some(SyncResult::InstalledUntested), None),
+        Some(Ending::Failed(why)) => (Some(SyncResult::Failed), Some(terminal_safe(why))),
         Some(Ending::Stored(_) | Ending::Same) | None => (None, None),
     };
     let differences = comparison.differences.iter();
     Server {
         node,
         state: match (&comparison.problem, comparison.count) {
-            (Some(_), _) => "unknown",
-            (None, 0) => "same",
-            (None, _) => "differs",
+            (Some(_), _) => ReleaseState::Unknown,
+            (None, 0) => ReleaseState::Same,
+            (None, _) => ReleaseState::Differs,
         },
         fingerprint: comparison.problem.is_none().then(|| hex(&comparison.fingerprint)),
         differences: differences

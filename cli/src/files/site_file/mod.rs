@@ -261,9 +261,8 @@ fn to_problem(lines: &Lines, error: SettingError) -> Problem {
 
 /// Converts a range in milliseconds, such as "a number from 20 to 60000", to durations with units.
 fn in_units(text: &str) -> Option<String> {
-    let (least, most) = text.strip_prefix("a number from ")?.split_once(" to ")?;
-    let (least, most) = (ms_text(least.parse().ok()?), ms_text(most.parse().ok()?));
-    Some(format!("a duration from {least:?} to {most:?}"))
+    let range = crate::stored_text::demanded_range(text)?;
+    Some(format!("a duration from {:?} to {:?}", ms_text(*range.start()), ms_text(*range.end())))
 }
 
 #[cfg(test)]

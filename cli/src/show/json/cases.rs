@@ -1,5 +1,6 @@
 //! Accusations and isolations as JSON.
 
+use super::Sanction;
 use serde::Serialize;
 
 /// `cases`: the accused and the isolated nodes.
@@ -33,8 +34,7 @@ pub struct Accused {
 pub struct Accusation {
     /// The accuser.
     pub by: String,
-    /// The requested sanction: `demote` or `isolate`.
-    pub sanction: &'static str,
+    pub sanction: Sanction,
     /// The evidence, in sentences.
     pub evidence: Vec<String>,
     /// The same, in the fixed wording of release 0.1.0.

@@ -1,5 +1,6 @@
 //! Endpoints as JSON.
 
+use super::{EndpointState, RoutingState};
 use serde::Serialize;
 
 /// One endpoint.
@@ -17,8 +18,7 @@ pub struct Endpoint {
     pub services: Vec<String>,
     /// How long the holder may serve without renewing. It changes if the lease follows the network.
     pub lease_ms: u32,
-    /// `served`, `holding-page`, `contested`, `unsure` or `vacant`.
-    pub state: &'static str,
+    pub state: EndpointState,
     /// The node that holds the lease.
     pub holder: Option<String>,
     /// The epoch of the lease: `plan.rank`.
@@ -42,8 +42,7 @@ pub struct Endpoint {
 /// How a DNS service or a provider routes visitors to the holder of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Routing {
-    /// `pending`, `active` or `failed`.
-    pub state: &'static str,
+    pub state: RoutingState,
     /// Since when it is active.
     pub since_unix_ms: Option<u64>,
     /// The time from the takeover until then.

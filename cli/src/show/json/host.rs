@@ -1,5 +1,6 @@
 //! A server's firewall, system files and access checks, in `status`, `report` and `inspect`.
 
+use super::{FirewallState, IntegrityState};
 use serde::Serialize;
 
 /// The security of one node.
@@ -7,12 +8,11 @@ use serde::Serialize;
 pub struct Host {
     /// The node's name.
     pub node: String,
-    /// `on`, `off`, `trial`, `failing`, or `unknown` without a recent report.
-    pub firewall: &'static str,
+    pub firewall: FirewallState,
     /// How many sources it bans for failed logins.
     pub banned: u32,
-    /// Its system files: `ok`, `changed`, `off`, or `unknown` without a recent comparison.
-    pub integrity: &'static str,
+    /// Its system files.
+    pub integrity: IntegrityState,
     /// How many of them differ from its baseline.
     pub changes: u32,
     /// The other nodes' SSH logins: `ok`, `refused`, `no-shell`, `wrong-key-accepted`, `off`, or `unknown`.

@@ -11,26 +11,34 @@ mod endpoint;
 mod host;
 mod report;
 mod traffic;
+mod word;
 
-pub use crate::features::backup::json::{Backup, Snapshot};
+pub use crate::features::backup::json::{Backup, BackupState, Snapshot};
 pub use crate::features::certificates::json::Certificate;
-pub use crate::features::database::json::{Database, DatabaseServer};
-pub use crate::features::files::json::Files;
+pub use crate::features::database::json::{Database, DatabaseServer, DatabaseState};
+pub use crate::features::files::json::{Files, FilesState};
 pub use crate::features::forwarding::json::Forwarder;
-pub use crate::features::notify::json::Recipient;
-pub use crate::features::pages::json::Page;
+pub use crate::features::notify::json::{Recipient, RecipientState};
+pub use crate::features::pages::json::{Page, PageState};
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use host::{FileChange, Host};
 pub use report::{
-    NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
+    NodeCondition, NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
 };
 pub use traffic::{
     DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
+pub(crate) use word::word_enums;
+pub use word::{
+    Alarm, DetectorLevel, EndpointState, FirewallState, IntegrityState, Liveness, Opinion, Posture, RoutingState,
+    Sanction, ServiceState, Verdict,
+};
 
 use serde::Serialize;
 use serde_json::Value;
+use stead_proto::incident::IncidentKind;
+use stead_proto::roster::Role;
 
 /// The value of `schema`.
 pub const SCHEMA: u32 = 1;
@@ -148,7 +156,8 @@ pub struct Node {
     /// The node's ID.
     pub id: u64,
     /// The configured role: `voter`, `learner` or `witness`; `null` if no roster is known.
-    pub role: Option<&'static str>,
+    #[serde(serialize_with = "word::of_role")]
+    pub role: Option<Role>,
     /// Whether it votes at present.
     pub votes: bool,
     /// For how long it cannot vote for a holder yet, because it has just booted.
@@ -161,14 +170,14 @@ pub struct Node {
     pub cut_off: Option<IsolatedNode>,
     /// When its quarantine began; `null` if it has none.
     pub quarantined_unix_ms: Option<u64>,
-    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
-    pub opinion: &'static str,
+    /// Its answer compared with the majority.
+    pub opinion: Opinion,
     /// How its answer differs, or why there is none.
     pub details: Vec<String>,
     /// The node that relayed its answer, if it was not reached directly.
     pub via: Option<String>,
-    /// Its state as its peers see it: `up`, `cut` (only some reach it) or `lost`.
-    pub liveness: Option<&'static str>,
+    /// Its state as its peers see it.
+    pub liveness: Option<Liveness>,
     /// How long it has been in that state.
     pub liveness_since_ms: Option<u64>,
     /// Whether it leads.
@@ -284,8 +293,7 @@ pub struct Service {
 pub struct ServiceAt {
     /// The node's name.
     pub node: String,
-    /// `healthy`, `ailing` (failing, and being started), `down`, `standby` (it runs only on the holder) or `unknown`.
-    pub state: &'static str,
+    pub state: ServiceState,
     /// Why it is not healthy.
     pub reason: Option<String>,
     /// The age of this data, if the node did not answer itself.
@@ -297,12 +305,9 @@ pub struct ServiceAt {
 pub struct Incident {
     /// The incident's number.
     pub id: u64,
-    /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
-    /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `quarantined`, `host-key`, `locked-out`, `demoted`,
-    /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied`, `routing-failed`,
-    /// `forwarding-failed`, `certificate`, `database`, `database-down`, `files`, `backup`, `firewall`, `integrity`,
-    /// `access-changed`, `login-fails` or `open-ports`.
-    pub matter: &'static str,
+    /// Its kind, as one of the words in docs/incidents.md.
+    #[serde(serialize_with = "word::of_incident")]
+    pub matter: IncidentKind,
     /// A one-line description.
     pub title: String,
     /// Whether it is still open.
@@ -350,8 +355,7 @@ pub struct Why {
 pub struct Candidate {
     /// The node's name.
     pub node: String,
-    /// `holds`, `next`, `able` (after the next) or `unable`.
-    pub verdict: &'static str,
+    pub verdict: Verdict,
     /// The reasons for the verdict.
     pub reasons: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! The JSON of `stead report`, which [`crate::report`] builds and renders.
 
-use super::{Health, Incident, IsolatedNode};
-use serde::Serialize;
+use super::{EndpointState, Health, Incident, IsolatedNode};
+use serde::{Serialize, Serializer};
 
 /// `report`: the events of a period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -43,8 +43,8 @@ pub struct ReportedEndpoint {
     pub name: String,
     /// The public address.
     pub address: String,
-    /// `served`, `holding-page`, `contested`, `unsure` or `vacant`, now.
-    pub state: &'static str,
+    /// Its state now.
+    pub state: EndpointState,
     /// The current holder.
     pub holder: Option<String>,
     /// The number of recorded takeovers.
@@ -72,7 +72,7 @@ pub struct ReportedNode {
     /// The node's name.
     pub name: String,
     /// Its current state, in one or two words.
-    pub state: String,
+    pub state: NodeCondition,
     /// How long its peers did not hear from it; `null` without a history.
     pub silent_ms: Option<u64>,
     /// Its peak of outbound SYNs per second.
@@ -83,6 +83,32 @@ pub struct ReportedNode {
     pub inbound_peak: u32,
     /// The time of the inbound peak.
     pub inbound_peak_unix_ms: Option<u64>,
+}
+
+/// The present state of a node in a report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeCondition {
+    Isolated,
+    Unreachable,
+    Drained,
+    Unhealthy,
+    Disagrees,
+    /// With the endpoints that it serves.
+    Healthy(Vec<String>),
+}
+
+impl Serialize for NodeCondition {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Isolated => serializer.serialize_str("cut off"),
+            Self::Unreachable => serializer.serialize_str("silent"),
+            Self::Drained => serializer.serialize_str("drained"),
+            Self::Unhealthy => serializer.serialize_str("unwell"),
+            Self::Disagrees => serializer.serialize_str("disagrees"),
+            Self::Healthy(serves) if serves.is_empty() => serializer.serialize_str("well"),
+            Self::Healthy(serves) => serializer.serialize_str(&format!("well, serves {}", serves.join(", "))),
+        }
+    }
 }
 
 /// A timeline of equal intervals.

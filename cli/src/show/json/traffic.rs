@@ -1,5 +1,6 @@
 //! SYN traffic as JSON.
 
+use super::{Alarm, DetectorLevel, Opinion, Posture};
 use serde::Serialize;
 
 /// `syn`: the SYN traffic of every node. `--watch` prints one line per poll: twice a second, less often while
@@ -15,16 +16,14 @@ pub struct Syn {
 pub struct Traffic {
     /// The node's name.
     pub node: String,
-    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
-    pub opinion: &'static str,
+    /// Its answer compared with the majority.
+    pub opinion: Opinion,
     /// How its answer differs, or why there is none.
     pub details: Vec<String>,
     /// The age of this data if it comes from a peer's copy of the node's report; `null` if the node answered
     /// or nothing is known.
     pub age_ms: Option<u64>,
-    /// The limit on its outbound connections: `free` (only the ceiling), `throttled` (the SYN limit and the
-    /// allow-list), `no-limit` (its kernel cannot limit them), or `unknown`.
-    pub posture: &'static str,
+    pub posture: Posture,
     /// Outbound SYNs; `null` if unknown.
     pub out: Option<Outgoing>,
     /// Inbound SYNs; `null` if unknown.
@@ -72,8 +71,7 @@ pub struct Incoming {
     pub syn: u32,
     /// SYNs that found a full queue.
     pub queue_full: u32,
-    /// `quiet`, `under-attack`, or `blind` (no input).
-    pub alarm: &'static str,
+    pub alarm: Alarm,
     /// Whether the SYN proxy protects its endpoints.
     pub shielded: bool,
 }
@@ -83,8 +81,7 @@ pub struct Incoming {
 pub struct DetectorState {
     /// `D1` to `D8`, or `D4-slow`.
     pub code: &'static str,
-    /// `suspect` (reason to throttle the node), `convict` (proof that it is hostile) or `blind` (it lacks its input).
-    pub level: &'static str,
+    pub level: DetectorLevel,
     /// Whether it had input and lost it.
     pub lost: bool,
     /// A description of what it detects.

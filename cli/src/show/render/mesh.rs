@@ -1,9 +1,10 @@
 //! The status of the mesh, its endpoints and incidents as text.
 
+use stead_proto::roster::Role;
 use super::paint::{Paint, tone};
 use super::table::Table;
 use crate::features::{backup, certificates, database, files, forwarding, pages};
-use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word};
+use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word, Liveness};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -96,11 +97,11 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
 pub(crate) fn node_role(node: &Node) -> String {
     match node.role {
         None => String::new(),
-        Some(role @ ("voter" | "witness")) if !node.votes || node.votes_in_ms.is_some() => {
-            format!("{role}, no vote now")
+        Some(role @ (Role::Voter | Role::Witness)) if !node.votes || node.votes_in_ms.is_some() => {
+            format!("{}, no vote now", role.as_str())
         }
-        Some("learner") if node.votes => "learner, still votes".into(),
-        Some(role) => role.into(),
+        Some(Role::Learner) if node.votes => "learner, still votes".into(),
+        Some(role) => role.as_str().into(),
     }
 }
 
@@ -109,15 +110,15 @@ pub(crate) fn node_state(node: &Node) -> String {
     if node.cut_off.is_some() {
         return "isolated".into();
     }
-    if node.quarantined_unix_ms.is_some() && node.liveness != Some("lost") {
+    if node.quarantined_unix_ms.is_some() && node.liveness != Some(Liveness::Lost) {
         return "quarantined".into();
     }
-    if node.probation_until_unix_ms.is_some() && node.liveness != Some("lost") {
+    if node.probation_until_unix_ms.is_some() && node.liveness != Some(Liveness::Lost) {
         return "probation".into();
     }
     match (node.drained, node.liveness) {
-        (true, Some("up") | None) => "drained".into(),
-        (_, Some(liveness)) => liveness.into(),
+        (true, Some(Liveness::Up) | None) => "drained".into(),
+        (_, Some(liveness)) => liveness.to_string(),
         (false, None) => String::new(),
     }
 }
@@ -125,7 +126,7 @@ pub(crate) fn node_state(node: &Node) -> String {
 pub(crate) fn node_answer(node: &Node) -> String {
     match &node.via {
         Some(via) => format!("{} (through {via})", node.opinion),
-        None => node.opinion.into(),
+        None => node.opinion.to_string(),
     }
 }
 
@@ -137,7 +138,7 @@ pub(crate) fn endpoints(endpoints: &[Endpoint], paint: Paint) -> String {
         table.row([
             endpoint.name.clone(),
             endpoint.address.clone(),
-            endpoint.state.replace('-', " "),
+            endpoint.state.as_str().replace('-', " "),
             endpoint.holder.clone().unwrap_or_else(|| "none".into()),
             format!("{} of {}", endpoint.promises, endpoint.voters),
             endpoint.epoch.clone().unwrap_or_default(),

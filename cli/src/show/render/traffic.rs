@@ -1,7 +1,7 @@
 //! Floods and detector findings as text, and sparklines of rates.
 
 use super::paint::{Paint, tone};
-use crate::json::{DetectorState, InboundFlood, OutboundFlood, Traffic};
+use crate::json::{DetectorState, InboundFlood, OutboundFlood, Traffic, DetectorLevel, Opinion, Posture};
 use crate::words::{ago, span};
 
 /// The minimum scale of a sparkline, so that single connections do not look like peaks.
@@ -12,21 +12,21 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 pub(crate) fn traffic_findings(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Vec<String> {
     let mut lines = Vec::new();
     match (node.opinion, node.age_ms, &node.out) {
-        ("silent", Some(age), _) => lines.push(format!(
+        (Opinion::Silent, Some(age), _) => lines.push(format!(
             "It does not answer ({}). These are its last figures, from {} ago.",
             node.details.join("; "),
             span(age)
         )),
-        ("silent", None, _) => lines.push(format!(
+        (Opinion::Silent, None, _) => lines.push(format!(
             "It does not answer ({}), and no other server has figures of it.",
             node.details.join("; ")
         )),
-        ("differs", _, _) => {
+        (Opinion::Differs, _, _) => {
             lines.push(format!("Its data differs from the other servers: {}.", node.details.join("; ")))
         }
         _ => {}
     }
-    if node.posture == "no-limit" {
+    if node.posture == Posture::NoLimit {
         lines.push(
             "Its kernel cannot limit connections, so it could not stop a flood. `stead doctor` shows why."
                 .into(),
@@ -38,7 +38,7 @@ pub(crate) fn traffic_findings(node: &Traffic, paint: Paint, now_unix_ms: u64) -
     lines.extend(
         node.detectors
             .iter()
-            .filter(|detector| detector.level != "blind")
+            .filter(|detector| detector.level != DetectorLevel::Blind)
             .map(|detector| detector_line(detector, paint)),
     );
     lines.extend(without_input(
@@ -87,7 +87,7 @@ fn lasted(began_unix_ms: u64, ended_unix_ms: Option<u64>, now_unix_ms: u64) -> S
 }
 
 fn detector_line(detector: &DetectorState, paint: Paint) -> String {
-    let word = if detector.level == "convict" { "proves" } else { "suspects" };
+    let word = if detector.level == DetectorLevel::Convict { "proves" } else { "suspects" };
     let lost = if detector.lost { " (it has since lost its input)" } else { "" };
     format!("{} {}: {}{lost}", detector.code, paint.word(tone(word), word), detector.finds)
 }
@@ -100,7 +100,7 @@ fn without_input(
     several: &str,
 ) -> Option<String> {
     let without_input: Vec<&DetectorState> =
-        detectors.iter().filter(|detector| detector.level == "blind").filter(which).collect();
+        detectors.iter().filter(|detector| detector.level == DetectorLevel::Blind).filter(which).collect();
     let codes: Vec<&str> = without_input.iter().map(|detector| detector.code).collect();
     let verb = if codes.len() == 1 { one } else { several };
     (!codes.is_empty()).then(|| format!("{} {verb}: `stead doctor` shows why.", codes.join(", ")))

@@ -13,7 +13,7 @@ pub(crate) fn why(why: &Why, paint: Paint, now_unix_ms: u64) -> String {
     text.push_str("\nServers that could take over, in order:\n");
     let mut table = Table::new(["server", "verdict", "reason"]);
     for candidate in &why.candidates {
-        table.row([candidate.node.clone(), candidate.verdict.into(), candidate.reasons.join("; ")]);
+        table.row([candidate.node.clone(), candidate.verdict.to_string(), candidate.reasons.join("; ")]);
     }
     text.push_str(&table.render(paint));
     text.push_str("\nPromises of the voters:\n");
@@ -33,7 +33,7 @@ pub(crate) fn why(why: &Why, paint: Paint, now_unix_ms: u64) -> String {
 
 fn headline(why: &Why, paint: Paint, now_unix_ms: u64) -> String {
     let endpoint = &why.endpoint;
-    let word = endpoint.state.replace('-', " ");
+    let word = endpoint.state.as_str().replace('-', " ");
     let mut text =
         format!("endpoint {} ({}): {}", endpoint.name, endpoint.address, paint.word(tone(&word), &word));
     match &endpoint.holder {

@@ -2,14 +2,12 @@
 
 use crate::agreement::Agreement;
 use crate::features::pages;
-use crate::json::Candidate;
+use crate::json::{Candidate, Verdict};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::report::{NodeFault, Report, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
-
-const SILENT: &str = "does not answer";
 
 /// All nodes in takeover order: the plan starting at the holder, then the rest.
 pub(super) fn candidates(
@@ -32,7 +30,7 @@ pub(super) fn candidates(
     let mut next_taken = false;
     let judge = |id: &NodeId| {
         let member = state.members.get(id)?;
-        let mut against = against(agreement, member, spec);
+        let mut against = against(agreement, member, spec, agreement.status_of(*id).is_some());
         let obstacle = agreement.report_of(*id).and_then(|(_, report)| report.pages.get(name)?.obstacle());
         against.extend(
             obstacle.map(|(page, problem)| format!("reports that {}", pages::view::describe(page, problem))),
@@ -41,12 +39,12 @@ pub(super) fn candidates(
             against.push("is not in the plan yet: the leader adds it shortly".into());
         }
         let verdict = match (Some(*id) == holder, against.is_empty(), next_taken) {
-            (true, _, _) => "holds",
-            (false, false, _) => "unable",
-            (false, true, true) => "able",
+            (true, _, _) => Verdict::Holds,
+            (false, false, _) => Verdict::Unable,
+            (false, true, true) => Verdict::Able,
             (false, true, false) => {
                 next_taken = true;
-                "next"
+Verdict::Next
             }
         };
         let reasons =
@@ -58,16 +56,11 @@ pub(super) fn candidates(
 
 /// Why a node cannot serve an endpoint. A node that only this machine cannot reach still can.
 pub(crate) fn unfit(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
-    let heard_lately = agreement.recent_report_of(member.id).is_some();
-    let mut reasons = against(agreement, member, spec);
-    if heard_lately {
-        reasons.retain(|reason| !reason.starts_with(SILENT));
-    }
-    reasons
+    against(agreement, member, spec, agreement.recent_report_of(member.id).is_some())
 }
 
 /// All reasons against a node as holder. Callers put "it" or the node's name before each.
-fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
+fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec, is_heard: bool) -> Vec<String> {
     let mut reasons = Vec::new();
     if member.role == Role::Witness {
         reasons.push("is a witness, which votes but never serves".into());
@@ -90,9 +83,9 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
         reasons.push("is unreachable, and no other agent has heard from it since starting".into());
         return reasons;
     };
-    if agreement.status_of(member.id).is_none() {
+    if !is_heard {
         reasons.push(format!(
-            "{SILENT}; the other servers last heard from it {} ago",
+            "does not answer; the other servers last heard from it {} ago",
             crate::words::span(age_ms)
         ));
     }

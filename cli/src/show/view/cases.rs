@@ -1,7 +1,7 @@
 //! Accusations and isolations, with node names instead of IDs.
 
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode};
+use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode, self};
 use crate::words::terminal_safe;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::features::fence::Fencing;
@@ -72,8 +72,8 @@ fn view(accusation: &isolation::Accusation, by: String) -> Accusation {
     Accusation {
         by,
         sanction: match accusation.sanction {
-            Sanction::Demote => "demote",
-            Sanction::Isolate => "isolate",
+            Sanction::Demote => json::Sanction::Demote,
+            Sanction::Isolate => json::Sanction::Isolate,
         },
         grounds: accusation.grounds.iter().map(|ground| format!("{ground:#}")).collect(),
         evidence: accusation.grounds.iter().map(ToString::to_string).collect(),

@@ -2,7 +2,7 @@
 
 use super::candidates::candidates;
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Endpoint, Routing, Trouble};
+use crate::json::{Endpoint, Routing, Trouble, EndpointState, RoutingState, Verdict};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::routing::Progress;
 use stead_proto::site::{Driver, EndpointSpec};
@@ -17,12 +17,12 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
         .iter()
         .any(|node| agreement.endpoint_at(*node, name).is_some_and(|endpoint| endpoint.holding_page));
     let word = match (holding.serving.len(), holding.agreed) {
-        (0, true) => "unsure",
-        (0, false) => "vacant",
-        (1, true) if holding_page => "holding-page",
-        (1, true) => "served",
-        (1, false) => "unsure",
-        (_, _) => "contested",
+        (0, true) => EndpointState::Unsure,
+        (0, false) => EndpointState::Vacant,
+        (1, true) if holding_page => EndpointState::HoldingPage,
+        (1, true) => EndpointState::Served,
+        (1, false) => EndpointState::Unsure,
+        (_, _) => EndpointState::Contested,
     };
     let promised = |to| holding.promises.values().flatten().filter(|(node, _)| Some(*node) == to).count();
     let troubles = agreement.answers.keys().filter_map(|node| {
@@ -30,7 +30,7 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
         Some(Trouble { node: named(*node), text })
     });
     let candidates = state.map(|state| candidates(agreement, state, name, spec, holding.holder));
-    let next = candidates.into_iter().flatten().find(|candidate| candidate.verdict == "next");
+    let next = candidates.into_iter().flatten().find(|candidate| candidate.verdict == Verdict::Next);
     Endpoint {
         name: name.to_string(),
         address: place(spec),
@@ -82,7 +82,7 @@ fn routing(agreement: &Agreement<'_>, holder: NodeId, endpoint: &Name) -> Option
     let (_, report) = agreement.report_of(holder)?;
     let seen = report.routing.iter().find(|seen| seen.endpoint == *endpoint)?;
     let pending = Routing {
-        state: "pending",
+        state: RoutingState::Pending,
         since_unix_ms: None,
         took_ms: None,
         old_until_unix_ms: None,
@@ -91,14 +91,14 @@ fn routing(agreement: &Agreement<'_>, holder: NodeId, endpoint: &Name) -> Option
     Some(match &seen.progress {
         Progress::Ready | Progress::Pending => pending,
         Progress::Active { since_unix_ms, took_ms, old_until_unix_ms } => Routing {
-            state: "active",
+            state: RoutingState::Active,
             since_unix_ms: Some(*since_unix_ms),
             took_ms: Some(*took_ms),
             old_until_unix_ms: Some(*old_until_unix_ms),
             reason: None,
         },
         Progress::Blocked(why) | Progress::Unable(why) => {
-            Routing { state: "failed", reason: Some(why.clone()), ..pending }
+            Routing { state: RoutingState::Failed, reason: Some(why.clone()), ..pending }
         }
     })
 }

@@ -1,7 +1,7 @@
 //! Each server's firewall, system files and access checks.
 
 use crate::agreement::Agreement;
-use crate::json::{FileChange, Host};
+use crate::json::{FileChange, Host, FirewallState, IntegrityState};
 use crate::words::terminal_safe;
 use stead_proto::features::integrity::baseline::{self, Item};
 use stead_proto::id::NodeId;
@@ -60,18 +60,18 @@ fn host(state: &State, id: NodeId, reports: &[&Report]) -> Host {
     }
     Host {
         firewall: match firewall {
-            Some(seen) if seen.problem.is_some() => "failing",
-            Some(seen) if seen.trial.is_some() => "trial",
-            Some(_) => "on",
-            None if state.site.firewall.is_none() => "off",
-            None => "unknown",
+            Some(seen) if seen.problem.is_some() => FirewallState::Failing,
+            Some(seen) if seen.trial.is_some() => FirewallState::Trial,
+            Some(_) => FirewallState::On,
+            None if state.site.firewall.is_none() => FirewallState::Off,
+            None => FirewallState::Unknown,
         },
         banned: firewall.map_or(0, |seen| seen.banned),
         integrity: match integrity {
-            Some(seen) if seen.count > 0 => "changed",
-            Some(_) => "ok",
-            None if state.site.integrity.enabled => "unknown",
-            None => "off",
+            Some(seen) if seen.count > 0 => IntegrityState::Changed,
+            Some(_) => IntegrityState::Ok,
+            None if state.site.integrity.enabled => IntegrityState::Unknown,
+            None => IntegrityState::Off,
         },
         changes: integrity.map_or(0, |seen| seen.count),
         login: match access.login {

@@ -13,7 +13,7 @@ pub(crate) fn incidents(state: &State) -> Vec<Incident> {
 pub(crate) fn incident(state: &State, incident: &incident::Incident) -> Incident {
     Incident {
         id: incident.id,
-        matter: incident.matter.traits().word,
+        matter: incident.matter.clone(),
         title: state.title_of(&incident.matter),
         open: incident.closed_unix_ms.is_none(),
         opened_unix_ms: incident.opened_unix_ms,

@@ -2,7 +2,7 @@
 
 use super::transport;
 use crate::agreement::{Agreement, Comparison, NodeAnswer, node_name};
-use crate::json::{self, Node};
+use crate::json::{self, Node, Opinion};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use stead_proto::id::NodeId;
@@ -15,10 +15,10 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
     let member = state.and_then(|state| state.members.get(&id));
     let status = agreement.status_of(id);
     let (opinion, details) = match agreement.opinions.get(&id) {
-        Some(Comparison::Agrees) | None => ("agrees", Vec::new()),
-        Some(Comparison::Behind(entries)) => ("behind", vec![format!("lacks {entries} entries")]),
-        Some(Comparison::Differs(differences)) => ("differs", differences.clone()),
-        Some(Comparison::Silent(why)) => ("silent", vec![why.clone()]),
+        Some(Comparison::Agrees) | None => (Opinion::Agrees, Vec::new()),
+        Some(Comparison::Behind(entries)) => (Opinion::Behind, vec![format!("lacks {entries} entries")]),
+        Some(Comparison::Differs(differences)) => (Opinion::Differs, differences.clone()),
+        Some(Comparison::Silent(why)) => (Opinion::Silent, vec![why.clone()]),
     };
     let seen = liveness(agreement, id);
     let serving =
@@ -26,7 +26,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
     Node {
         name: member.map_or_else(|| heard.name.to_string(), |member| member.name.to_string()),
         id: id.0,
-        role: member.map(|member| member.role.as_str()),
+        role: member.map(|member| member.role),
         votes: state.is_some_and(|state| state.config.voters.contains(&id)),
         votes_in_ms: status.map(|status| status.votes_in_ms).filter(|ms| *ms > 0),
         drained: member.is_some_and(|member| member.standing == Standing::Drained),
@@ -119,11 +119,11 @@ fn liveness(agreement: &Agreement<'_>, id: NodeId) -> Option<(Liveness, u64)> {
     views.into_iter().filter(|(seen, _)| *seen == common).max_by_key(|(_, since)| *since)
 }
 
-const fn word(liveness: Liveness) -> &'static str {
+const fn word(liveness: Liveness) -> json::Liveness {
     match liveness {
-        Liveness::Up => "up",
-        Liveness::Cut => "cut",
-        Liveness::Lost => "lost",
+        Liveness::Up => json::Liveness::Up,
+        Liveness::Cut => json::Liveness::Cut,
+        Liveness::Lost => json::Liveness::Lost,
     }
 }
 

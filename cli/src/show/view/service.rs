@@ -2,7 +2,7 @@
 
 use crate::agreement::Agreement;
 use crate::features::jobs;
-use crate::json::{Service, ServiceAt};
+use crate::json::{Service, ServiceAt, ServiceState};
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::ServiceSeen;
 use stead_proto::roster::Member;
@@ -40,19 +40,19 @@ fn at(agreement: &Agreement<'_>, member: &Member, service: &service::Service) ->
     let is_stopped =
         service.job.as_ref().zip(report).is_some_and(|(job, (_, report))| !report.holds(&job.endpoint));
     let (state, reason) = match seen.map(|(_, seen)| seen) {
-        Some(ServiceSeen::Healthy) if is_stopped => ("standby", Some("it runs only on the holder".into())),
-        Some(ServiceSeen::Healthy) => ("healthy", None),
-        Some(ServiceSeen::Ailing(why)) => ("ailing", Some(why.clone())),
-        Some(ServiceSeen::Down(why)) => ("down", Some(why.clone())),
-        Some(ServiceSeen::Unknown) => ("unknown", Some("not enough health checks yet".into())),
-        None if report.is_some() => ("unknown", Some("the server has not reported this service yet".into())),
-        None => ("unknown", Some("the server does not answer".into())),
+        Some(ServiceSeen::Healthy) if is_stopped => (ServiceState::Standby, Some("it runs only on the holder".into())),
+        Some(ServiceSeen::Healthy) => (ServiceState::Healthy, None),
+        Some(ServiceSeen::Ailing(why)) => (ServiceState::Ailing, Some(why.clone())),
+        Some(ServiceSeen::Down(why)) => (ServiceState::Down, Some(why.clone())),
+        Some(ServiceSeen::Unknown) => (ServiceState::Unknown, Some("not enough health checks yet".into())),
+        None if report.is_some() => (ServiceState::Unknown, Some("the server has not reported this service yet".into())),
+        None => (ServiceState::Unknown, Some("the server does not answer".into())),
     };
     let age_ms = report.map(|(age, _)| age).filter(|age| *age > 0);
     // A stale report does not show the current health.
     let (state, reason) = match age_ms {
         Some(age) if age > PATIENCE.as_ms() => {
-            ("unknown", Some(format!("the server does not answer; last known state: {state}")))
+            (ServiceState::Unknown, Some(format!("the server does not answer; last known state: {state}")))
         }
         Some(_) | None => (state, reason),
     };

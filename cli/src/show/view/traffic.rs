@@ -2,9 +2,7 @@
 
 use super::node::node;
 use crate::agreement::{Agreement, NodeAnswer, node_name};
-use crate::json::{
-    DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
-};
+use crate::json::{DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic, Alarm, DetectorLevel, Posture};
 use crate::words::terminal_safe;
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, ThrottleState, TrafficSeen};
@@ -24,7 +22,7 @@ fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) -> Traffic
         opinion: shown.opinion,
         details: shown.details,
         age_ms: report.map(|(age, _)| age).filter(|_| agreement.status_of(id).is_none()),
-        posture: seen.map_or("unknown", |seen| posture(seen.posture)),
+        posture: seen.map_or(Posture::Unknown, |seen| posture(seen.posture)),
         out: seen.map(|seen| outgoing(&seen.out)),
         inbound: seen.map(|seen| incoming(&seen.inbound)),
         detectors: seen.map(detectors).unwrap_or_default(),
@@ -34,11 +32,11 @@ fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) -> Traffic
     }
 }
 
-const fn posture(posture: ThrottleState) -> &'static str {
+const fn posture(posture: ThrottleState) -> Posture {
     match posture {
-        ThrottleState::Unlimited => "no-limit",
-        ThrottleState::Free => "free",
-        ThrottleState::Throttled => "throttled",
+        ThrottleState::Unlimited => Posture::NoLimit,
+        ThrottleState::Free => Posture::Free,
+        ThrottleState::Throttled => Posture::Throttled,
     }
 }
 
@@ -62,9 +60,9 @@ const fn incoming(seen: &InSeen) -> Incoming {
         syn: seen.syn,
         queue_full: seen.queue_full,
         alarm: match seen.state {
-            Inbound::Blind => "blind",
-            Inbound::Quiet => "quiet",
-            Inbound::UnderAttack => "under-attack",
+            Inbound::Blind => Alarm::Blind,
+            Inbound::Quiet => Alarm::Quiet,
+            Inbound::UnderAttack => Alarm::UnderAttack,
         },
         shielded: seen.shielded,
     }
@@ -85,12 +83,12 @@ fn detectors(seen: &TrafficSeen) -> Vec<DetectorState> {
     said.into_iter().map(says).collect()
 }
 
-const fn word(level: Level) -> &'static str {
+const fn word(level: Level) -> DetectorLevel {
     match level {
-        Level::Blind => "blind",
-        Level::Calm => "calm",
-        Level::Suspect => "suspect",
-        Level::Convict => "convict",
+        Level::Blind => DetectorLevel::Blind,
+        Level::Calm => DetectorLevel::Calm,
+        Level::Suspect => DetectorLevel::Suspect,
+        Level::Convict => DetectorLevel::Convict,
     }
 }
 

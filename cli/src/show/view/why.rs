@@ -3,7 +3,7 @@
 use super::candidates::candidates;
 use super::{endpoint, incident};
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Promise, Why};
+use crate::json::{Promise, Why, EndpointState, Verdict};
 use stead_proto::id::Name;
 use stead_proto::incident::IncidentKind;
 
@@ -50,7 +50,7 @@ pub(crate) fn why(agreement: &Agreement<'_>, name: &Name) -> Option<Why> {
 fn advice(why: &Why, quorum: bool) -> Vec<String> {
     let name = &why.endpoint.name;
     let mut advice = Vec::new();
-    if why.endpoint.state == "contested" {
+    if why.endpoint.state == EndpointState::Contested {
         advice.push(
             "Several servers report that they serve this endpoint. Run this command again now. If it \
              shows the same, stop the agent on all but one."
@@ -64,9 +64,9 @@ fn advice(why: &Why, quorum: bool) -> Vec<String> {
                 .into(),
         );
     }
-    if why.endpoint.holder.is_none() && !why.candidates.iter().any(|c| c.verdict == "next") {
+    if why.endpoint.holder.is_none() && !why.candidates.iter().any(|c| c.verdict == Verdict::Next) {
         advice.push(format!("No server can serve {name}. Fix one of the reasons listed for the servers."));
-    } else if !why.candidates.iter().any(|c| c.verdict == "next") {
+    } else if !why.candidates.iter().any(|c| c.verdict == Verdict::Next) {
         advice.push(format!(
             "No other server could take {name} over now. Fix one of the reasons listed for the servers."
         ));

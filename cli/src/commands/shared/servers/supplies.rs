@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** What cannot be delivered stops nothing else, and becomes a next step for the operator.
 
+use crate::json::RoutingState;
 use super::Reached;
 use super::secrets::{Secret, by_path};
 use crate::agreement::Agreement;
@@ -139,7 +140,7 @@ impl Supplies {
         if changed.values().any(|kinds| kinds.contains(&"secrets")) {
             let can_route = |mesh: &Agreement<'_>| {
                 let mut routings = view::endpoints(mesh).into_iter().filter_map(|endpoint| endpoint.routing);
-                routings.all(|routing| routing.state != "failed")
+                routings.all(|routing| routing.state != RoutingState::Failed)
             };
             until_within(session, TOKEN_USED_WITHIN, "waiting until the token is in use", can_route).await;
         }

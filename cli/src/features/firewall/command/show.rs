@@ -4,7 +4,7 @@ use crate::agreement::Agreement;
 use crate::commands::shared::inspections;
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
-use crate::json::Document;
+use crate::json::{Document, FirewallState};
 use crate::render::{Paint, Table};
 use crate::view;
 use crate::words::{list, terminal_safe};
@@ -30,8 +30,7 @@ impl Document for Shown {
 struct Server {
     /// The node's name.
     node: String,
-    /// `on`, `off`, `trial`, `failing` or `unknown`.
-    state: &'static str,
+    state: FirewallState,
     /// The sources that it bans for failed logins.
     banned: Vec<String>,
     /// Other firewalls there that refuse connections by default.
@@ -59,7 +58,7 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
         state.site.firewall.as_ref().map(|firewall| firewall.allow.iter().map(ToString::to_string).collect());
     let shown = Shown { allow, servers: servers.collect() };
     session.output.document(&shown, |shown| render(shown, session.output.paint))?;
-    Ok(if shown.servers.iter().any(|server| server.state == "failing") { Exit::Degraded } else { exit })
+    Ok(if shown.servers.iter().any(|server| server.state == FirewallState::Failing) { Exit::Degraded } else { exit })
 }
 
 fn render(Shown { allow, servers }: &Shown, paint: Paint) -> String {
@@ -69,7 +68,7 @@ fn render(Shown { allow, servers }: &Shown, paint: Paint) -> String {
     };
     let mut table = Table::new(["server", "firewall", "also filtered by"]);
     for Server { node, state, other_firewalls, .. } in servers {
-        table.row([node.clone(), (*state).into(), other_firewalls.join(", ")]);
+        table.row([node.clone(), state.to_string(), other_firewalls.join(", ")]);
     }
     let banned = BTreeSet::from_iter(servers.iter().flat_map(|server| &server.banned));
     let mut named = Vec::from_iter(banned.iter().take(BANNED_SHOWN_MAX).map(ToString::to_string));
