@@ -42,7 +42,7 @@ use client::{operator_key, passphrase, progress, releases, submit, ticket, visit
 pub use files::{agent_file, context, document, init, site_file};
 use files::{file, uplink};
 pub use show::json;
-use show::{output, render, view};
+use show::{findings, output, render, view};
 
 use args::Cli;
 use clap::FromArgMatches as _;

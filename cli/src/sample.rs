@@ -3,6 +3,7 @@
 
 use crate::agreement::{Answers, NodeAnswer};
 use crate::ask::MeshAccess;
+use crate::findings::{PlannedAbsence, Until};
 use crate::site_file::SiteFile;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -20,7 +21,7 @@ use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::incident::Incidents;
 use stead_proto::isolation::{Accusation, Certificate, EvidenceKind, Sanction, Subject};
-use stead_proto::limits::ADMIN_FRAME_BYTES_MAX;
+use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, DAY_MS};
 use stead_proto::liveness::Liveness;
 use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::report::{ConfigSeen, GateSeen, LeaseSeen, LogSeen, Reach, Report, ServiceSeen};
@@ -40,6 +41,33 @@ const NAMES: [&str; 3] = ["a", "b", "w"];
 
 pub(crate) fn name(text: &str) -> Name {
     text.parse().unwrap()
+}
+
+/// Every sample mesh, with its name.
+pub(crate) fn all() -> Vec<(&'static str, Answers)> {
+    let changed = |change: fn(&mut Status)| {
+        let mut answers = healthy();
+        (1..=3).for_each(|node| change(status(&mut answers, node)));
+        answers
+    };
+    vec![
+        ("healthy", healthy()),
+        ("poor", poor()),
+        ("refused", refused()),
+        ("one silent", silent(&[2])),
+        ("two silent", silent(&[2, 3])),
+        ("all silent", silent(&[1, 2, 3])),
+        ("disagreeing", disagreeing(2)),
+        ("holding page", holding_page()),
+        ("wrong standby", wrong_standby()),
+        ("contested", contested()),
+        ("flooded", flooded()),
+        ("isolated", cut_off()),
+        ("leaderless", leaderless()),
+        ("vacant", changed(|status| status.endpoints[0].serving = None)),
+        ("just started", changed(|status| status.votes_in_ms = 3_000)),
+        ("driver fails", changed(|status| status.endpoints[0].trouble = Some("no uplink".into()))),
+    ]
 }
 
 /// All nodes answer and agree; a is leader and holder.
@@ -233,6 +261,19 @@ pub(crate) fn leaderless() -> Answers {
         (status.leader_fresh, status.own.log.leader) = (false, None);
     }
     answers
+}
+
+/// An absence of which nothing is known but its length.
+pub(crate) fn three_weeks() -> PlannedAbsence {
+    PlannedAbsence {
+        now_unix_ms: NOW_UNIX_MS,
+        until: Until { unix_ms: NOW_UNIX_MS + 21 * DAY_MS, typed: "3w".into() },
+        is_started: false,
+        allows_uncovered_data: false,
+        forecasts: BTreeMap::new(),
+        comparisons: BTreeMap::new(),
+        registrations: BTreeMap::new(),
+    }
 }
 
 /// A node's answer, for a test to modify.

@@ -19,6 +19,36 @@ pub(crate) mod drill {
     }
 }
 
+/// The comments that begin the versions of a site on the way to the operator's file.
+pub(crate) mod setup {
+    use stead_proto::state::State;
+
+    pub(crate) const INTERIM_SITE: &str =
+        "# An interim version of `stead deploy`. It lacks a part of your site file, such as the firewall.\n";
+    /// The second line of one such version. While that is the newest, a drained server is the deployment's doing.
+    pub(crate) const CHOOSING_HOLDERS: &str =
+        "# The servers that did not serve the site are drained until it has its first holder.\n";
+    pub(crate) const PROTECT_SITE: &str =
+        "# An interim version of `stead protect`. Run that command again to go on.\n";
+
+    /// Whether the first deployment has not yet applied the whole site file.
+    pub(crate) fn is_interim(state: &State) -> bool {
+        newest_text(state).starts_with(INTERIM_SITE)
+    }
+
+    pub(crate) fn is_choosing_holders(state: &State) -> bool {
+        newest_text(state).contains(CHOOSING_HOLDERS)
+    }
+
+    pub(crate) fn is_being_protected(state: &State) -> bool {
+        newest_text(state).starts_with(PROTECT_SITE)
+    }
+
+    fn newest_text(state: &State) -> &str {
+        state.site_history.last().map_or("", |newest| &newest.text)
+    }
+}
+
 /// The range that the text of a [`stead_proto::site::SettingError`] demands.
 pub(crate) fn demanded_range(text: &str) -> Option<RangeInclusive<u32>> {
     let (least, most) = text.strip_prefix("a number from ")?.split_once(" to ")?;

@@ -62,7 +62,7 @@ fn render_isolation(isolated: &IsolatedNode, paint: Paint, now_unix_ms: u64) -> 
         let why = why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let _ = writeln!(text, "  fence: {state}, by {by} (attempt {attempt}){why}");
     }
-    let _ = writeln!(text, "  To do: {}", crate::view::advice::after_isolation(node));
+    let _ = writeln!(text, "  To do: {}", crate::findings::after_isolation(node));
     text
 }
 

@@ -2,38 +2,27 @@
 //!
 //! **Invariant.** A server that does not answer is never reported as healthy.
 
-use super::shared::inspections::{self, exposed};
+use super::shared::inspections;
 use super::shared::lookup::unknown;
 use super::shared::session::Session;
-use crate::agreement::{Agreement, NodeAnswer, node_name};
+use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Document, Node};
+use crate::findings::fallbacks::{Part, parts};
+use crate::findings::{self, Evidence};
+use crate::json::{Document, Finding, FindingKind, Opinion};
 use crate::render::{Paint, advice, tone};
 use crate::view;
-use crate::words::{span, terminal_safe};
 use clap::Args;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use std::fmt::Write;
-use stead_proto::admin::{FallbackSeen, Status};
-use stead_proto::features::forwarding::ForwarderSeen;
-use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::limits::PATIENCE;
-use stead_proto::report::ServiceSeen;
-use stead_proto::report::inspection::Inspection;
-
-const LEASE_GATE: &str = "lease gate";
-/// The fallback level of a part that does not work at all.
-const NONE: &str = "none";
-const LIMIT: &str = "SYN limit";
 
 /// Check every server, and list what to do
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Some protections depend on the kernel and the installed programs of a server. Each part uses the best method that works there;
-doctor shows which one, what is lost compared with the best, and how to get it. The exit code is 0 if every server answered
-and there is nothing to do, and 3 otherwise.
+It lists all that `stead status` finds, and also ports that should be closed, and protections that work less well than they could. Some
+depend on the kernel and the installed programs of a server: doctor shows which method each uses, what is lost compared with the best,
+and how to get it. The exit code is 0 if every server answered and there is nothing to do, and 3 otherwise.
 
 Examples:
   stead doctor
@@ -54,9 +43,11 @@ struct Doctor {
     nodes: Vec<Checkup>,
     /// What to do, the most urgent first.
     todo: Vec<String>,
-    /// What may be intended, and does not count.
+    /// What was not checked or may be intended, and does not count.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+    /// Those of `todo` and `notes`.
+    findings: Vec<Finding>,
 }
 
 impl Document for Doctor {
@@ -68,309 +59,62 @@ impl Document for Doctor {
 struct Checkup {
     /// The node's name.
     node: String,
-    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
-    opinion: &'static str,
+    /// Its answer compared with the majority.
+    opinion: Opinion,
     /// Its parts; none if it did not answer.
     parts: Vec<Part>,
-    /// Its other problems, as sentences without a subject.
+    /// Its other problems, as sentences.
     wrong: Vec<String>,
 }
 
-/// A part of the agent whose method depends on what the server supports.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Part {
-    /// The part's name: `lease gate`, `SYN limit`, …
-    part: String,
-    /// The fallback level in use; `none` if no method works.
-    rung: String,
-    /// Whether that is the best level.
-    best: bool,
-    /// The limitations of that level; `null` if there are none.
-    cost: Option<String>,
-    /// Why no better level works, and how to fix that; `null` if no fix is known.
-    remedy: Option<String>,
-}
-
-/// Kinds of problems, the most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
-    Quorum,
-    Silent,
-    /// The node sends a flood.
-    Flood,
-    /// Its system files have changed, or its firewall fails.
-    Host,
-    /// Two machines use the same key.
-    Copied,
-    /// The node is disconnected from its peers or disagrees with them.
-    Disconnected,
-    Unwell,
-    /// The deployment is not finished, or a secret file is missing.
-    Unfinished,
-    /// A database or an admin page is open to everybody.
-    Exposed,
-    Database,
-    /// A directory or a backup.
-    Data,
-    Certificate,
-    Forwarder,
-    /// Two nodes might serve an address at once.
-    LeaseGate,
-    /// An outbound flood could not be limited.
-    Limit,
-    Attacked,
-    /// A sensor was lost.
-    SensorLost,
-    /// A sensor has limitations.
-    Sensor,
-    Shortfall,
-    /// The node catches up by itself.
-    Behind,
-}
-
 pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Failure> {
-    let only = args.node.as_ref();
+    let only = args.node.as_ref().map(Name::as_str);
     let answers = session.ask().await;
-    let agreement = Agreement::of(&answers);
-    let known = || answers.values().map(|heard| heard.name.as_str());
-    let inspections = inspections::of_all(session, &answers).await;
-    let doctor = diagnose(&agreement, &inspections, only).ok_or_else(|| {
-        let name = only.map(Name::as_str).unwrap_or_default();
-        Failure::Usage(unknown("server", name, &known().collect::<Vec<_>>()))
-    })?;
+    let evidence = Evidence { inspections: inspections::of_all(session, &answers).await, absence: None };
+    let Some(doctor) = diagnose(&Agreement::of(&answers), &evidence, only) else {
+        let known: Vec<&str> = answers.values().map(|heard| heard.name.as_str()).collect();
+        return Err(Failure::Usage(unknown("server", only.unwrap_or_default(), &known)));
+    };
     session.output.document(&doctor, |doctor| render(doctor, session.output.paint))?;
     Ok(if doctor.sound { Exit::Ok } else { Exit::Degraded })
 }
 
-/// Checks all nodes, or the one named `only`. Returns `None` if there is no such node.
-fn diagnose(
-    agreement: &Agreement<'_>,
-    inspections: &BTreeMap<NodeId, Inspection>,
-    only: Option<&Name>,
-) -> Option<Doctor> {
-    let asked = |(id, _): &(&NodeId, &NodeAnswer)| {
-        only.is_none_or(|name| node_name(agreement, **id) == name.as_str())
-    };
+/// Checks all nodes, or the one named `only` and the site as a whole. Returns `None` if there is no such node.
+fn diagnose(agreement: &Agreement<'_>, evidence: &Evidence, only: Option<&str>) -> Option<Doctor> {
+    let mesh = view::mesh(agreement);
+    let mut findings = findings::all(agreement, &mesh, evidence);
+    if let Some(only) = only {
+        findings.retain(|finding| finding.servers.is_empty() || finding.is_on(only));
+    }
     let mut nodes = Vec::new();
-    // The same advice for several nodes is one line.
-    let mut todo: BTreeMap<(Urgency, String), Vec<String>> = BTreeMap::new();
-    for (id, heard) in agreement.answers.iter().filter(asked) {
-        let (shown, status) = (view::node(agreement, *id, heard), agreement.status_of(*id));
-        let parts: Vec<Part> = status.map(parts).unwrap_or_default();
-        let mut wrong = wrong(agreement, &shown, status, &parts);
-        wrong.extend(copied(agreement, *id).map(|what| (Urgency::Copied, what)));
-        let exposed =
-            agreement.state().zip(inspections.get(id)).map(|(state, inspection)| exposed(state, inspection));
-        wrong.extend(exposed.into_iter().flatten().map(|what| (Urgency::Exposed, what)));
-        let mut due = fixes(&parts);
-        match (shown.opinion, view::advice::answer(&shown)) {
-            ("silent", Some(what)) => drop(todo.entry((Urgency::Silent, what)).or_default()),
-            _ => due.extend(wrong.iter().cloned()),
+    for node in mesh.nodes.iter().filter(|node| only.is_none_or(|only| only == node.name)) {
+        let parts = agreement.status_of(NodeId(node.id)).map(parts).unwrap_or_default();
+        if parts.iter().any(|part| part.is_lease_gate() && !part.best) {
+            // The remedy of that part says the same.
+            findings.retain(|finding| finding.kind != FindingKind::LeaseGate || !finding.is_on(&node.name));
         }
-        for what in due {
-            todo.entry(what).or_default().push(shown.name.clone());
-        }
-        let wrong = wrong.into_iter().map(|(_, what)| what).collect();
-        nodes.push(Checkup { node: shown.name.clone(), opinion: shown.opinion, parts, wrong });
+        let own = findings.iter().filter(|finding| finding.is_on(&node.name) && finding.severity.fails_doctor());
+        let wrong = own.filter(|finding| finding.kind != FindingKind::Fallback).map(|finding| finding.text.clone());
+        nodes.push(Checkup { node: node.name.clone(), opinion: node.opinion, parts, wrong: wrong.collect() });
     }
     if nodes.is_empty() {
         return None;
     }
-    let hosts =
-        view::hosts(agreement).into_iter().filter(|host| nodes.iter().any(|node| node.node == host.node));
-    todo.extend(hosts.flat_map(|host| host.problems).map(|problem| ((Urgency::Host, problem), Vec::new())));
-    todo.extend(
-        view::unfinished::interim_site(agreement).map(|text| ((Urgency::Unfinished, text), Vec::new())),
-    );
-    if !agreement.quorum {
-        let text = "Less than a majority of the voters answers, so nothing can be changed. `stead status` shows details.";
-        todo.insert((Urgency::Quorum, text.into()), Vec::new());
+    let (mut todo, mut notes) = (Vec::new(), Vec::new());
+    for finding in &findings {
+        let list = if finding.severity.fails_doctor() { &mut todo } else { &mut notes };
+        list.push(line(finding, only));
     }
-    // Advice that already names its node gets no prefix.
-    let line = |((_, what), names): ((Urgency, String), Vec<String>)| {
-        if names.is_empty() { what } else { format!("{}: {what}", names.join(", ")) }
+    Some(Doctor { sound: todo.is_empty(), nodes, todo, notes, findings })
+}
+
+/// The table of parts follows, so their line can be short.
+fn line(finding: &Finding, only: Option<&str>) -> String {
+    let (FindingKind::Fallback, Some(parts), Some(remedy)) = (finding.kind, &finding.subject, &finding.remedy) else {
+        return finding.line();
     };
-    let todo: Vec<String> = todo.into_iter().map(line).collect();
-    let mut notes = crate::features::jobs::view::on_several_servers(agreement, inspections);
-    notes.extend(view::tokens::advice(agreement).iter().map(|(risk, fix)| format!("{risk} {fix}")));
-    Some(Doctor { sound: todo.is_empty(), nodes, todo, notes })
-}
-
-/// A node's parts. If the status does not list the lease gate, it is taken from the node's report.
-fn parts(status: &Status) -> Vec<Part> {
-    let told = status.rungs.iter().map(part);
-    if status.rungs.iter().any(|rung| rung.part == LEASE_GATE) {
-        return told.collect();
-    }
-    let gate = &status.own.gate;
-    let gate = FallbackSeen {
-        part: LEASE_GATE.into(),
-        rung: gate.rung.clone(),
-        best: gate.shortfalls.is_empty(),
-        cost: String::new(),
-        remedy: gate.shortfalls.join("; "),
-    };
-    std::iter::once(part(&gate)).chain(told).collect()
-}
-
-fn part(seen: &FallbackSeen) -> Part {
-    let text = |text: &str| (!text.is_empty()).then(|| terminal_safe(text));
-    Part {
-        part: terminal_safe(&seen.part),
-        rung: terminal_safe(if seen.rung.is_empty() { NONE } else { &seen.rung }),
-        best: seen.best,
-        cost: text(&seen.cost),
-        remedy: text(&seen.remedy),
-    }
-}
-
-fn urgency(part: &Part) -> Urgency {
-    match part.part.as_str() {
-        LEASE_GATE => Urgency::LeaseGate,
-        LIMIT => Urgency::Limit,
-        stead_node::MISSING_FILE_PART => Urgency::Unfinished,
-        _ => Urgency::Sensor,
-    }
-}
-
-/// Each remedy once, with all the parts that it would fix.
-fn fixes(parts: &[Part]) -> Vec<(Urgency, String)> {
-    let mut remedies: BTreeMap<String, (Urgency, Vec<&str>)> = BTreeMap::new();
-    for part in parts.iter().filter(|part| !part.best) {
-        let urgency = urgency(part);
-        let (most, helped) = remedies.entry(help(part)).or_insert((urgency, Vec::new()));
-        *most = urgency.min(*most);
-        helped.push(&part.part);
-    }
-    let due = remedies.into_iter();
-    due.map(|(remedy, (urgency, parts))| (urgency, format!("{}: {remedy}", parts.join(", ")))).collect()
-}
-
-fn help(part: &Part) -> String {
-    let Part { rung, cost, remedy, .. } = part;
-    let uses = if rung == NONE { "missing".into() } else { format!("uses {rung}") };
-    match (remedy, cost) {
-        (Some(remedy), _) => remedy.clone(),
-        (None, Some(cost)) => format!("{uses} ({cost}); no known fix"),
-        (None, None) => format!("{uses}; no known fix"),
-    }
-}
-
-/// A node's problems other than fallback levels, the most urgent first. Each text follows "It" or the node's
-/// name.
-fn wrong(
-    agreement: &Agreement<'_>,
-    node: &Node,
-    status: Option<&Status>,
-    parts: &[Part],
-) -> Vec<(Urgency, String)> {
-    let mut wrong = Vec::new();
-    let mut say = |urgency, what: String| wrong.push((urgency, what));
-    let details = node.details.join("; ");
-    match node.opinion {
-        "silent" => say(Urgency::Silent, format!("does not answer ({details}), so it cannot be checked")),
-        "differs" => say(Urgency::Disconnected, format!("has data that differs from the others: {details}")),
-        "behind" => say(Urgency::Behind, format!("is behind: it {details}. It catches up by itself")),
-        _ => {}
-    }
-    node.waiting
-        .iter()
-        .for_each(|what| say(Urgency::Disconnected, format!("has not joined yet: {}", terminal_safe(what))));
-    node.refused.iter().for_each(|why| say(Urgency::Disconnected, format!("cannot connect, because {why}")));
-    node.faults.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
-    // Skip limitations that are already listed with the lease gate.
-    let known = |what: &str| {
-        parts.iter().any(|part| part.remedy.as_ref().is_some_and(|remedy| remedy.contains(what)))
-    };
-    for what in node.shortfalls.iter().map(|what| terminal_safe(what)).filter(|what| !known(what)) {
-        say(Urgency::Shortfall, format!("has a limitation: {what}"));
-    }
-    if let Some(status) = status {
-        if matches!(node.liveness, Some("cut" | "lost")) {
-            say(
-                Urgency::Disconnected,
-                "cannot reach most other servers: check UDP port 7832 between them".into(),
-            );
-        }
-        silent_peers(agreement, status).into_iter().for_each(|what| say(Urgency::Disconnected, what));
-        for (service, seen) in &status.own.services {
-            if let ServiceSeen::Down(why) = seen {
-                say(Urgency::Unwell, format!("fails the health check of {service}: {}", terminal_safe(why)));
-            }
-        }
-        for name in status.state.site.databases.keys() {
-            for problem in status.own.database_problems(name, &node.name) {
-                say(Urgency::Database, format!("has a database problem: {}", terminal_safe(&problem)));
-            }
-        }
-        let of_files = status.own.files.values().map(|seen| &seen.problem);
-        for problem in of_files.chain(status.own.backups.values().map(|seen| &seen.problem)).flatten() {
-            say(Urgency::Data, terminal_safe(problem));
-        }
-        for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
-            say(Urgency::Certificate, terminal_safe(&problem));
-        }
-        if let Some(what) = status.own.forwarder.as_ref().and_then(|seen| forwarder(agreement, seen)) {
-            say(Urgency::Forwarder, what);
-        }
-        traffic(&status.own.traffic, &mut say);
-    }
-    wrong.sort_by_key(|(urgency, _)| *urgency);
-    wrong
-}
-
-fn forwarder(agreement: &Agreement<'_>, seen: &ForwarderSeen) -> Option<String> {
-    if let Some(why) = &seen.problem {
-        return Some(format!("cannot forward visitors: {}", terminal_safe(why)));
-    }
-    let names: Vec<String> = seen.unreachable.iter().map(|node| node_name(agreement, *node)).collect();
-    (!names.is_empty()).then(|| {
-        format!("cannot forward visitors to {}: open UDP port {} between them", names.join(", "), seen.port)
-    })
-}
-
-/// Reports a second machine that uses the node's key.
-fn copied(agreement: &Agreement<'_>, node: NodeId) -> Option<String> {
-    let mut statuses = agreement.answers.keys().filter_map(|id| agreement.status_of(*id));
-    let at = statuses.find_map(|status| status.own.reach_of(node)?.copy)?;
-    Some(format!(
-        "has a copy: the server at {at} uses the same key, and is refused. Switch the copy off, or delete its data and add it as a \
-         new server"
-    ))
-}
-
-/// Reports peers that answer this machine, but that the node does not hear from.
-fn silent_peers(agreement: &Agreement<'_>, status: &Status) -> Option<String> {
-    let patience = u32::try_from(PATIENCE.as_ms()).unwrap_or(u32::MAX);
-    let deaf = status.own.reach.iter().filter(|(_, reach)| reach.heard_ms_ago > patience);
-    let deaf = deaf.filter(|(peer, _)| agreement.status_of(*peer).is_some());
-    let told: Vec<String> = deaf
-        .map(|(peer, reach)| {
-            format!("{} for {}", node_name(agreement, *peer), span(reach.heard_ms_ago.into()))
-        })
-        .collect();
-    (!told.is_empty())
-        .then(|| format!("has received nothing from {}: check UDP port 7832 between them", told.join(", ")))
-}
-
-fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
-    if seen.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none()) {
-        say(Urgency::Flood, "sends a SYN flood: `stead syn` shows details".into());
-    }
-    if seen.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()) {
-        say(Urgency::Attacked, "receives a SYN flood: `stead syn` shows details".into());
-    }
-    let lost: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
-    if !lost.is_empty() {
-        let lost = lost.join(", ");
-        say(
-            Urgency::SensorLost,
-            format!("has detectors without input ({lost}): see the list of its sensors"),
-        );
-    }
-    if let Some(what) = &seen.meddled {
-        say(Urgency::SensorLost, format!("was tampered with: {}", terminal_safe(what)));
-    }
+    let servers = only.map_or_else(|| finding.servers.join(", "), String::from);
+    format!("{servers}: {parts}: {remedy}")
 }
 
 fn render(doctor: &Doctor, paint: Paint) -> String {
@@ -389,7 +133,8 @@ fn render(doctor: &Doctor, paint: Paint) -> String {
 }
 
 fn checkup(node: &Checkup, part_width: usize, rung_width: usize, paint: Paint) -> String {
-    let mut text = format!("{} ({})\n", node.node, paint.word(tone(node.opinion), node.opinion));
+    let opinion = node.opinion.as_str();
+    let mut text = format!("{} ({})\n", node.node, paint.word(tone(opinion), opinion));
     for part in &node.parts {
         let word = rating(part);
         let word = paint.word(tone(word), word);
@@ -398,17 +143,16 @@ fn checkup(node: &Checkup, part_width: usize, rung_width: usize, paint: Paint) -
             let _ = writeln!(text, "    limits: {cost}");
         }
     }
-    for what in &node.wrong {
-        let _ = writeln!(text, "  It {what}.");
-    }
     text
 }
 
 fn rating(part: &Part) -> &'static str {
-    match (part.best, part.rung.as_str()) {
-        (true, _) => "best",
-        (false, "none") => "missing",
-        (false, _) => "lower",
+    if part.best {
+        "best"
+    } else if part.is_missing() {
+        "missing"
+    } else {
+        "lower"
     }
 }
 
@@ -416,17 +160,22 @@ fn rating(part: &Part) -> &'static str {
 mod tests {
     use super::*;
     use crate::agreement::Answers;
+    use crate::commands::away;
+    use crate::json::Health;
     use crate::sample;
-    use stead_proto::report::NodeFault;
+    use std::collections::BTreeMap;
+    use stead_proto::admin::FallbackSeen;
+    use stead_proto::features::forwarding::ForwarderSeen;
+    use stead_proto::report::{NodeFault, ServiceSeen};
 
     fn examined(answers: &Answers) -> String {
-        render(&diagnose(&Agreement::of(answers), &BTreeMap::new(), None).unwrap(), Paint::Plain)
+        render(&diagnose(&Agreement::of(answers), &Evidence::default(), None).unwrap(), Paint::Plain)
     }
 
     #[test]
     fn doctor_of_a_sound_mesh() {
         let answers = sample::healthy();
-        assert!(diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap().sound);
+        assert!(diagnose(&Agreement::of(&answers), &Evidence::default(), None).unwrap().sound);
         insta::assert_snapshot!(examined(&answers));
     }
 
@@ -457,7 +206,7 @@ mod tests {
     fn doctor_of_one_node_mentions_no_other() {
         let answers = sample::poor();
         let agreement = Agreement::of(&answers);
-        let of = |name: &str| diagnose(&agreement, &BTreeMap::new(), Some(&sample::name(name)));
+        let of = |name: &str| diagnose(&agreement, &Evidence::default(), Some(name));
         let (a, b) = (of("a").unwrap(), of("b").unwrap());
         assert!(a.sound && !b.sound && b.nodes.len() == 1);
         assert!(b.todo.iter().all(|line| line.starts_with("b: ")), "{:?}", b.todo);
@@ -469,7 +218,7 @@ mod tests {
         let mut answers = sample::healthy();
         let a = sample::status(&mut answers, 1);
         (a.rungs, a.own.gate.shortfalls) = (Vec::new(), vec!["no BPF: EPERM".into()]);
-        let examined = diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap();
+        let examined = diagnose(&Agreement::of(&answers), &Evidence::default(), None).unwrap();
         let [gate] = &examined.nodes[0].parts[..] else { panic!("{:?}", examined.nodes[0]) };
         assert_eq!((&*gate.part, &*gate.rung, gate.best), ("lease gate", "bpf", false));
         assert_eq!(examined.todo, ["a: lease gate: no BPF: EPERM"]);
@@ -487,13 +236,13 @@ mod tests {
                 unreachable: unreachable.iter().copied().collect(),
                 activity: Default::default(),
             });
-            diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap().todo
+            diagnose(&Agreement::of(&answers), &Evidence::default(), None).unwrap().todo
         };
         assert_eq!(todo(None, &[]), [""; 0]);
-        assert_eq!(todo(Some("nft is missing"), &[]), ["a: cannot forward visitors: nft is missing"]);
+        assert_eq!(todo(Some("nft is missing"), &[]), ["The forwarder on a does not work: nft is missing. After a move, some visitors wait for DNS. The agent keeps trying."]);
         assert_eq!(
             todo(None, &[NodeId(2)]),
-            ["a: cannot forward visitors to b: open UDP port 7833 between them"]
+            ["a cannot forward visitors to b. After a move, some visitors wait for DNS. Open UDP port 7833 between the servers."]
         );
     }
 
@@ -503,7 +252,7 @@ mod tests {
         for node in [1, 2, 3] {
             let history = &mut sample::status(&mut answers, node).state.site_history;
             std::sync::Arc::make_mut(history.last_mut().unwrap()).text =
-                view::unfinished::INTERIM_SITE.into();
+                crate::stored_text::setup::INTERIM_SITE.into();
         }
         let b = sample::status(&mut answers, 2);
         let (part, remedy) = (stead_node::MISSING_FILE_PART.into(), "dns.token is missing".into());
@@ -512,7 +261,7 @@ mod tests {
         let agreement = Agreement::of(&answers);
 
         let (status, doctor) =
-            (view::mesh(&agreement), diagnose(&agreement, &BTreeMap::new(), None).unwrap());
+            (view::mesh(&agreement), diagnose(&agreement, &Evidence::default(), None).unwrap());
 
         assert!(status.health == crate::json::Health::Degraded && !doctor.sound);
         for words in ["dns.token is missing", "the firewall is off", "status 404"] {
@@ -523,9 +272,29 @@ mod tests {
     }
 
     #[test]
+    fn whatever_degrades_status_also_fails_doctor_and_away() {
+        let mut degraded = 0;
+        for (name, answers) in sample::all() {
+            let agreement = Agreement::of(&answers);
+            let faults = view::faults(&agreement);
+            assert_eq!(view::mesh(&agreement).health == Health::Ok, faults.is_empty(), "{name}");
+            let doctor = diagnose(&agreement, &Evidence::default(), None).unwrap();
+            let away = away::judge(&agreement, BTreeMap::new(), sample::three_weeks()).to_json();
+            for fault in &faults {
+                assert!(!doctor.sound && doctor.todo.contains(&fault.line()), "{name}: {fault:?}");
+                let blocks = |item: &serde_json::Value| item["text"] == fault.text && item["blocks"] == true;
+                assert!(away["findings"].as_array().unwrap().iter().any(blocks), "{name}: {fault:?}");
+                assert_eq!(away["ready"], false, "{name}");
+            }
+            degraded += usize::from(!faults.is_empty());
+        }
+        assert_eq!(degraded, sample::all().len() - 3, "all but the healthy, the poor and the refused one");
+    }
+
+    #[test]
     fn the_json_of_doctor_keeps_its_shape() {
         let answers = sample::poor();
-        let shown = diagnose(&Agreement::of(&answers), &BTreeMap::new(), Some(&sample::name("b"))).unwrap();
+        let shown = diagnose(&Agreement::of(&answers), &Evidence::default(), Some("b")).unwrap();
         insta::assert_snapshot!(format!("{:#}", shown.to_json()));
     }
 }

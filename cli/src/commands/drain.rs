@@ -1,11 +1,12 @@
 //! `stead drain` and `stead undrain`.
 
-use super::shared::change::{finish, holds_nothing, order, until};
+use super::shared::change::{holds_nothing, order, until};
 use super::shared::lookup::no_such_node;
 use super::shared::moves::move_files_off;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
+use crate::json::Done;
 use clap::Args;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
@@ -41,10 +42,17 @@ Examples:
   stead undrain b --json")]
 pub(super) struct UndrainArgs {
     /// The server
-    node: Name,
+    pub(super) node: Name,
 }
 
-pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Exit, Failure> {
+impl DrainArgs {
+    /// With the default options.
+    pub(super) const fn of(node: Name) -> Self {
+        Self { node, no_wait: false, force: false }
+    }
+}
+
+pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Done, Failure> {
     let node = &args.node;
     let id = find(session, node).await?;
     if !args.force {
@@ -57,15 +65,12 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Exit, F
         let free = |agreement: &Agreement<'_>| holds_nothing(agreement, id);
         done.carried_out = Some(until(session, &format!("waiting until {node} serves nothing"), free).await);
     }
-    finish(session, &done)
+    Ok(done)
 }
 
-pub(super) async fn undrain(session: &Session, args: &UndrainArgs) -> Result<Exit, Failure> {
-    let node = &args.node;
+pub(super) async fn undrain(session: &Session, node: &Name) -> Result<Done, Failure> {
     let act = Act::Drain { node: find(session, node).await?, drained: false };
-    let done =
-        order(session, act, &session.ask_again().await, format!("{node} may serve endpoints again")).await?;
-    finish(session, &done)
+    order(session, act, &session.ask_again().await, format!("{node} may serve endpoints again")).await
 }
 
 async fn find(session: &Session, node: &Name) -> Result<NodeId, Failure> {

@@ -6,14 +6,15 @@
 
 use crate::stored_text::drill::{DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
 use super::shared::change::{order, until_within};
-use super::shared::moves::{Move, Outcome};
+use super::shared::moves::{self, Move};
 use super::shared::session::{Interruption, Session, ms};
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::features::{database, pages};
 use crate::json::{Document, Health, DatabaseState, Verdict};
-use crate::output::note;
+use crate::output::{Outcome, note};
+use crate::render::Paint;
 use crate::visits::OutageProbe;
 use crate::words::{now_unix_ms, span};
 use crate::{progress, view};
@@ -78,7 +79,7 @@ pub(super) struct DrillArgs {
 
 /// `drill`: an endpoint was moved and moved back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-struct Drill {
+pub(super) struct Drill {
     /// The endpoint's name.
     endpoint: String,
     /// The original holder.
@@ -123,7 +124,24 @@ impl Document for Drill {
     const KIND: &'static str = "drill";
 }
 
-pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
+impl Outcome for Drill {
+    fn text(&self, _: Paint) -> String {
+        render(self)
+    }
+
+    fn exit(&self) -> Exit {
+        if self.passed { Exit::Ok } else { Exit::Degraded }
+    }
+}
+
+impl DrillArgs {
+    /// With the default options.
+    pub(super) const fn of(endpoint: Name) -> Self {
+        Self { endpoint, stay: Duration::from_secs(3), within: None }
+    }
+}
+
+pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Failure> {
     session.submitter()?;
     pages::wait_until_checked(session).await;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
@@ -237,8 +255,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     };
     let over = order::Drill::Over(render(&result).trim_end().into());
     order(session, Act::Drill { endpoint: endpoint.clone(), step: over }, &answers, String::new()).await?;
-    session.output.document(&result, render)?;
-    Ok(if result.passed { Exit::Ok } else { Exit::Degraded })
+    Ok(result)
 }
 
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
@@ -271,8 +288,8 @@ async fn why_called_off(
         return None;
     }
     match (Move { endpoint: endpoint.clone(), to }).wait(session, order).await? {
-        Outcome::CalledOff(why) => Some(why),
-        Outcome::Moved => None,
+        moves::Outcome::CalledOff(why) => Some(why),
+        moves::Outcome::Moved => None,
     }
 }
 

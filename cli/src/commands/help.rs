@@ -3,9 +3,18 @@
 //! **Invariant.** All texts come from [`Cli`].
 
 use super::Cli;
-use clap::{Command, CommandFactory as _};
+use crate::exit::{Exit, Failure};
+use crate::output;
+use clap::{Args, Command, CommandFactory as _};
 
-/// The groups, in the order of the help.
+/// What `stead --help` shows: all that a site of `stead protect` needs on an ordinary day.
+const FRONT: [(&str, &[&str]); 3] = [
+    ("Set up", &["demo", "protect", "apply", "unprotect"]),
+    ("Every day", &["status", "sync", "accept", "backup"]),
+    ("Before and after you are away", &["drill", "away", "report"]),
+];
+
+/// What `stead help all` shows.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "protect", "deploy", "init"]),
     ("Inspect", &["status", "watch", "why", "doctor", "away", "nodes", "endpoints", "services", "syn"]),
@@ -18,20 +27,46 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Operators and monitoring", &["operator", "metrics"]),
 ];
 
+/// Show all commands, or the help of one
+#[derive(Debug, Args)]
+#[command(hide = true, after_long_help = "\
+Examples:
+  stead help all
+  stead help backup restore")]
+pub(super) struct HelpArgs {
+    /// `all`, or a command
+    words: Vec<String>,
+}
+
 /// The command-line definition, with its help laid out.
 #[must_use]
 pub fn command() -> Command {
+    with_groups(&FRONT, "`stead help all` lists all commands. `stead COMMAND --help` shows options and examples.")
+}
+
+pub(super) fn run(args: &HelpArgs) -> Result<Exit, Failure> {
+    let is_all = args.words == ["all"];
+    let mut shown = if is_all { with_groups(&GROUPS, "`stead COMMAND --help` shows options and examples.") } else { command() };
+    shown.build();
+    for word in args.words.iter().filter(|_| !is_all) {
+        let unknown = || Failure::Usage(format!("there is no command {word}: `stead help all` lists all"));
+        shown = shown.find_subcommand(word).ok_or_else(unknown)?.clone();
+    }
+    output::text(&shown.render_long_help().to_string())?;
+    Ok(Exit::Ok)
+}
+
+fn with_groups(groups: &[(&str, &[&str])], hint: &str) -> Command {
     let command = unwrapped(Cli::command());
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
-    for (wanted, names) in GROUPS {
-        template.push_str(&format!("\n{wanted}:\n"));
+    for (heading, names) in groups {
+        template.push_str(&format!("\n{heading}:\n"));
         for command in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            template.push_str(&format!("  {:<10} {about}\n", command.get_name()));
+            template.push_str(&format!("  {:<12} {about}\n", command.get_name()));
         }
     }
-    template
-        .push_str("\n`stead COMMAND --help` shows options and examples.\n\nOptions:\n{options}{after-help}");
+    template.push_str(&format!("\n{hint}\n\nOptions:\n{{options}}{{after-help}}"));
     command.help_template(template)
 }
 
@@ -73,6 +108,14 @@ mod tests {
             assert!(about.len() <= 66, "{name}: {} too long: {about}", about.len() - 66);
         }
         assert!(listed.iter().all(|name| Cli::command().find_subcommand(name).is_some()));
+    }
+
+    #[test]
+    fn the_first_help_has_few_commands_and_names_the_way_to_the_others() {
+        let help = command().render_help().to_string();
+        let front: Vec<&str> = FRONT.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        assert!(front.len() <= 11 && front.iter().all(|name| help.contains(&format!("\n  {name} "))), "{help}");
+        assert!(help.contains("`stead help all`") && !help.contains("readmit"), "{help}");
     }
 
     #[test]

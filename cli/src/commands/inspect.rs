@@ -1,6 +1,7 @@
 //! `stead inspect`: what a person needs to judge a server before rebuilding it.
 
-use super::shared::inspections::{of_one, open_to};
+use super::shared::inspections::of_one;
+use crate::show::listeners::{OpenTo, open_to};
 use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
@@ -56,8 +57,7 @@ struct Listener {
     at: String,
     /// The executable; empty if it is not visible.
     program: String,
-    /// Whom stead's firewall lets connect: `everybody`, `some` or `nobody`.
-    open_to: &'static str,
+    open_to: OpenTo,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -108,7 +108,7 @@ fn render(Inspected { node, changes, listeners, logins }: &Inspected, paint: Pai
     };
     let mut sockets = Table::new(["listens on", "open to", "program"]);
     for Listener { protocol, at, program, open_to } in listeners {
-        sockets.row([format!("{protocol} {at}"), (*open_to).into(), program.clone()]);
+        sockets.row([format!("{protocol} {at}"), open_to.to_string(), program.clone()]);
     }
     let mut recent = Table::new(["login", "user", "from"]);
     for Login { user, from, unix_ms } in logins.iter().take(LOGINS_SHOWN_MAX) {

@@ -6,7 +6,7 @@ mod admit;
 #[cfg(target_os = "linux")]
 mod agent;
 mod apply;
-pub(crate) mod away;
+mod away;
 mod cases;
 #[cfg(target_os = "linux")]
 mod companions;
@@ -15,7 +15,7 @@ mod demo;
 mod deploy;
 mod doctor;
 mod drain;
-pub(crate) mod drill;
+mod drill;
 mod endpoints;
 pub mod help;
 mod host_key;
@@ -141,6 +141,7 @@ enum Command {
     AbuseReport(abuse::command::AbuseReportArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
+    Help(help::HelpArgs),
 }
 
 pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
@@ -167,7 +168,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         #[cfg(target_os = "linux")]
         Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),
-        Command::Status(_) => on_runtime(session()?, status::run),
+        Command::Status(args) => on_runtime(session()?, async |s| status::run(s, args).await),
         Command::Nodes(args) => on_runtime(session()?, async |s| nodes::run(s, args).await),
         Command::Endpoints(_) => on_runtime(session()?, endpoints::run),
         Command::Services(_) => on_runtime(session()?, services::run),
@@ -177,9 +178,9 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Cases(_) => on_runtime(session()?, cases::run),
         Command::Doctor(args) => on_runtime(session()?, async |s| doctor::run(s, args).await),
         Command::Move(args) => on_runtime(session()?, async |s| move_endpoint::run(s, args).await),
-        Command::Drill(args) => on_runtime(session()?, async |s| drill::run(s, args).await),
-        Command::Drain(args) => on_runtime(session()?, async |s| drain::drain(s, args).await),
-        Command::Undrain(args) => on_runtime(session()?, async |s| drain::undrain(s, args).await),
+        Command::Drill(args) => on_runtime(session()?, async |s| s.output.finish(&drill::run(s, args).await?)),
+        Command::Drain(args) => on_runtime(session()?, async |s| s.output.finish(&drain::drain(s, args).await?)),
+        Command::Undrain(args) => on_runtime(session()?, async |s| s.output.finish(&drain::undrain(s, &args.node).await?)),
         Command::Admit(args) => on_runtime(session()?, async |s| admit::run(s, args, None).await),
         Command::Invite(args) => on_runtime(session()?, async |s| invite::run(s, args).await),
         Command::Join(args) => join::run(args, global, output),
@@ -195,7 +196,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::WhatIf(args) => on_runtime(session()?, async |s| what_if::run(s, args).await),
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
-        Command::Sync(args) => on_runtime(session()?, async |s| release::command::run(s, args).await),
+        Command::Sync(args) => on_runtime(session()?, async |s| s.output.finish(&release::command::run(s, args).await?)),
         #[cfg(target_os = "linux")]
         Command::InstallRelease(args) => release::install::run(args),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
@@ -213,6 +214,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::AbuseReport(args) => on_runtime(session()?, async |s| abuse::command::run(s, args).await),
         Command::Completions(args) => completions::run(args),
         Command::Man(args) => man::run(args),
+        Command::Help(args) => help::run(args),
     }
 }
 
@@ -245,6 +247,17 @@ mod tests {
             }
         }
         visit(&Cli::command());
+    }
+
+    #[test]
+    fn check_and_dry_run_both_work_wherever_one_does() {
+        fn visit(command: &clap::Command) -> usize {
+            let longs = command.get_arguments().flat_map(|arg| arg.get_long_and_visible_aliases().unwrap_or_default());
+            let count = longs.filter(|long| ["check", "dry-run"].contains(long)).count();
+            assert_ne!(count, 1, "{}", command.get_name());
+            count / 2 + command.get_subcommands().map(visit).sum::<usize>()
+        }
+        assert_eq!(visit(&Cli::command()), 8);
     }
 
     /// The source of a command, with the files in its folder.

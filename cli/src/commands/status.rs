@@ -3,30 +3,52 @@
 use super::shared::session::Session;
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::Health;
+use crate::json::{Document, Health, Mesh, Takeover};
 use crate::words::now_unix_ms;
 use crate::{render, view};
 use clap::Args;
+use serde::Serialize;
 
-/// Show the health of the mesh, its servers, endpoints and incidents
+/// Show whether the site is up, and would survive a failure
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-The first line shows the health: `ok`, `degraded` (something needs attention) or `no quorum` (no majority of
-the voters agrees, so nothing can be changed). The last lines say what to do, the most urgent first. The exit
-code is 0 for `ok`, and 3 otherwise.
+The first line shows the health: `ok`, `degraded` (something needs attention) or `no quorum` (no majority of the voters agrees, so nothing
+can be changed). The next say where the site is served, which server could take over, what that would lose, and how old the backups are.
+Then come what to do, the most urgent first, and what was not checked. The exit code is 0 for `ok`, and 3 otherwise.
 
-`stead nodes --help` and `stead endpoints --help` explain the columns.
+`stead nodes --help` and `stead endpoints --help` explain the columns of --all.
 
 Examples:
   stead status
+  stead status --all
   stead status --json | jq -r .health     # ok, degraded or no-quorum")]
-pub(super) struct StatusArgs;
+pub(super) struct StatusArgs {
+    /// Show the tables of all servers, endpoints, pages, data and open incidents
+    #[arg(long)]
+    all: bool,
+}
 
-pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
+/// `status`.
+#[derive(Serialize)]
+struct Status {
+    #[serde(flatten)]
+    mesh: Mesh,
+    takeovers: Vec<Takeover>,
+}
+
+impl Document for Status {
+    const KIND: &'static str = Mesh::KIND;
+}
+
+pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Exit, Failure> {
     let answers = session.ask().await;
-    let mesh = view::mesh(&Agreement::of(&answers));
-    session.output.document(&mesh, |mesh| render::status(mesh, session.output.paint, now_unix_ms()))?;
-    Ok(match mesh.health {
+    let agreement = Agreement::of(&answers);
+    let status = Status { mesh: view::mesh(&agreement), takeovers: view::takeovers(&agreement) };
+    let (paint, now_unix_ms) = (session.output.paint, now_unix_ms());
+    session.output.document(&status, |Status { mesh, takeovers }| {
+        if args.all { render::status(mesh, paint, now_unix_ms) } else { render::overview(mesh, takeovers, paint, now_unix_ms) }
+    })?;
+    Ok(match status.mesh.health {
         Health::Ok => Exit::Ok,
         Health::Degraded | Health::NoQuorum => Exit::Degraded,
     })
@@ -36,7 +58,6 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
 mod tests {
     use super::*;
     use crate::agreement::Answers;
-    use crate::json::Document;
     use crate::render::Paint;
     use crate::sample;
     use serde_json::json;

@@ -43,7 +43,7 @@ pub(crate) struct UndoArgs {
     #[arg(long, value_name = "TIME", value_parser = since)]
     since: u64,
     /// Show the changes, and take nothing back
-    #[arg(long)]
+    #[arg(long, visible_alias = "check")]
     dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long, conflicts_with = "dry_run")]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `section.rs` | reads and writes its part of site.toml |
 //! | `json.rs`, `view.rs`, `text.rs` | its part of `stead status`: the JSON, how that is computed, and its text |
-//! | `away.rs` | its checks for `stead away` |
+//! | `findings.rs` | what is wrong with it, for `status`, `doctor`, `away` and the commands that set a mesh up |
 //! | `command` | its own command |
 //!
 //! **Invariant.** A feature imports another only as ARCHITECTURE.md lists it.

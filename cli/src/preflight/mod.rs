@@ -17,7 +17,7 @@ use stead_proto::id::Name;
 use stead_proto::roster::Role;
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
-use crate::output::note;
+use crate::output::{note, warn};
 
 /// A current or planned server of the mesh.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub(crate) async fn check_with_progress(site: &Site, file: &Path, servers: Vec<S
 
 /// Prints findings as notes, separate from the command's result.
 pub(crate) fn print(findings: &Findings) {
-    findings.warnings.iter().for_each(|text| note(&format!("warning: {text}")));
+    findings.warnings.iter().for_each(|text| warn(text));
     findings.notes.iter().for_each(|text| note(&format!("note: {text}")));
 }
 

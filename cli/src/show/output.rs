@@ -1,10 +1,11 @@
-//! Prints a command's result as text or JSON.
+//! Prints a command's result as text or JSON, and its progress as notes.
 
-use crate::exit::Failure;
-use crate::json::{Document, Failed, FileProblem};
+use crate::exit::{Exit, Failure};
+use crate::json::{Document, Failed, FileProblem, Done};
 use crate::render::Paint;
 use clap::ValueEnum;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// When to colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -15,6 +16,22 @@ pub(crate) enum Color {
     Always,
     /// Never.
     Never,
+}
+
+/// The result of a command that has run to its end. Another command may use it instead of printing it.
+pub(crate) trait Outcome {
+    fn text(&self, paint: Paint) -> String;
+    fn exit(&self) -> Exit;
+}
+
+impl Outcome for Done {
+    fn text(&self, _: Paint) -> String {
+        crate::render::done(self)
+    }
+
+    fn exit(&self) -> Exit {
+        if self.carried_out == Some(false) { Exit::Degraded } else { Exit::Ok }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +69,12 @@ impl Output {
             return text(&format!("{:#}\n", document.to_json()));
         }
         text(&printable(&render(document), self.paint))
+    }
+
+    /// Prints the result of a command, and returns its exit code.
+    pub(crate) fn finish(&self, outcome: &(impl Outcome + Document)) -> Result<Exit, Failure> {
+        self.document(outcome, |outcome| outcome.text(self.paint))?;
+        Ok(outcome.exit())
     }
 
     /// Prints a document as one line of JSON.
@@ -101,8 +124,50 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Prints a line to standard error.
+/// Reports progress on standard error, unless [`HeldNotes`] keeps it back.
 pub(crate) fn note(text: &str) {
+    if let Some(held) = held_notes().as_mut() {
+        held.push(text.into());
+        return;
+    }
+    print_note(text);
+}
+
+/// Like [`note`], and never kept back.
+pub(crate) fn warn(text: &str) {
+    print_note(&format!("warning: {text}"));
+}
+
+/// While it exists, notes are kept back. Those of a command that is a step of another would advise what the next steps do.
+pub(crate) struct HeldNotes(());
+
+impl HeldNotes {
+    pub(crate) fn begin() -> Self {
+        *held_notes() = Some(Vec::new());
+        Self(())
+    }
+
+    /// Otherwise they are discarded.
+    pub(crate) fn print(self) {
+        let held = held_notes().take();
+        for text in held.unwrap_or_default() {
+            print_note(&text);
+        }
+    }
+}
+
+impl Drop for HeldNotes {
+    fn drop(&mut self) {
+        *held_notes() = None;
+    }
+}
+
+fn held_notes() -> MutexGuard<'static, Option<Vec<String>>> {
+    static HELD: Mutex<Option<Vec<String>>> = Mutex::new(None);
+    HELD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn print_note(text: &str) {
     crate::progress::erase();
     // A closed standard error is not an error.
     let _ = writeln!(io::stderr().lock(), "{}", printable(text, Paint::Colour));

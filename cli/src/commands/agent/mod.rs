@@ -69,7 +69,7 @@ pub(super) struct AgentArgs {
     #[arg(long, value_name = "FILE")]
     first_start: Option<PathBuf>,
     /// Only check the configuration
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     check: bool,
 }
 

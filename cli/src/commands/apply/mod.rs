@@ -3,13 +3,14 @@
 mod data;
 mod servers;
 
+use super::shared::servers::checks::FailingChecks;
 use super::shared::change::{confirm, done, failure, finish, submit};
 use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, block_on, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::features::firewall::trial as firewall_trial;
-use crate::json::Document;
+use crate::json::{Document, Done};
 use crate::output::{Output, note};
 use crate::preflight::{self, live::LiveTest};
 use crate::site_file::{SiteFile, write};
@@ -53,7 +54,7 @@ pub(super) struct ApplyArgs {
     /// The site file
     file: PathBuf,
     /// Check the file, show what would change, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     check: bool,
     /// With --check: write, read and delete a test record at each DNS service, and order each certificate for a trial
     #[arg(long, requires = "check")]
@@ -98,7 +99,7 @@ impl Document for Checked {
 
 /// `apply` of an unchanged file, which has copied secrets or installed packages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Supplied {
+pub(super) struct Supplied {
     /// The newest version of the site.
     newest: u64,
     /// The servers that were changed.
@@ -109,11 +110,26 @@ impl Document for Supplied {
     const KIND: &'static str = "supplied";
 }
 
+/// What `apply` has changed.
+pub(super) enum Applied {
+    Site(Done),
+    OnlyServers(Supplied),
+}
+
+impl ApplyArgs {
+    /// As with `--yes`.
+    pub(super) fn confirmed(file: PathBuf, ssh: String, failing: FailingChecks) -> Self {
+        let allow_failing_checks = failing == FailingChecks::Allow;
+        Self { file, check: false, live: false, base: None, allow_failing_checks, ssh, no_ssh: false, yes: true }
+    }
+}
+
 pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let file = SiteFile::load(&args.file).map_err(Failure::Problems)?;
     if !args.check {
-        return on_runtime(Session::open(global, *output)?, async |session| {
-            apply(session, args, &file).await
+        return on_runtime(Session::open(global, *output)?, async |session| match apply(session, args, &file).await? {
+            Applied::Site(done) => finish(session, &done),
+            Applied::OnlyServers(supplied) => output.document(&supplied, render_supplied).map(|()| Exit::Ok),
         });
     }
     let testing = async { Ok::<_, Failure>(preflight::live::run(&file.site, &args.file).await) };
@@ -132,7 +148,7 @@ pub(super) fn would_change(state: &State, file: &SiteFile) -> Result<bool, Failu
     Ok(differs(state, &fitted(state, file)?))
 }
 
-async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+pub(super) async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Applied, Failure> {
     session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
@@ -151,8 +167,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         if nodes.is_empty() {
             return Err(Failure::Failed(format!("nothing to do: the file is the same as version {newest}")));
         }
-        session.output.document(&Supplied { newest, nodes }, render_supplied)?;
-        return Ok(Exit::Ok);
+        return Ok(Applied::OnlyServers(Supplied { newest, nodes }));
     }
     let is_removed = |endpoint: &&Name| !file.site.endpoints.contains_key(*endpoint);
     let databases = state.site.databases.keys().filter(|name| !file.site.databases.contains_key(*name));
@@ -173,7 +188,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     }
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
-        Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),
+        Ok(timed) => Ok(Applied::Site(done(&act, format!("{} is applied", args.file.display()), timed))),
         Err(SubmitError::Refused(Refusal::Stale { base, .. })) => {
             let answers = session.ask().await;
             Err(match Agreement::of(&answers).state() {

@@ -2,12 +2,10 @@
 //!
 //! **Invariant.** The answer is yes only if every server was checked.
 
-mod expiries;
-pub(crate) mod facts;
-mod preparation;
 #[cfg(test)]
 mod tests;
 
+use crate::output::Outcome;
 use super::shared::change::{finish, order};
 use super::shared::inspections;
 use super::shared::session::{Session, state};
@@ -15,12 +13,12 @@ use crate::agreement::Agreement;
 use crate::ask::ask_each;
 use crate::exit::{Exit, Failure};
 use crate::features::{pages, release};
-use crate::json::Document;
-use crate::progress;
+use crate::findings::{self, Evidence, PlannedAbsence, Until};
+use crate::json::{Document, Finding, FindingKind, Severity};
+use crate::{progress, view};
 use crate::render::{Paint, tone};
 use crate::words::{day, now_unix_ms};
 use clap::Args;
-use facts::{Facts, Finding, Until};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -28,6 +26,9 @@ use std::time::Duration;
 use stead_node::rdap::{self, Registration};
 use stead_proto::admin::{Answer, Request};
 use stead_proto::dns::is_within;
+use stead_proto::features::absence::Absence;
+use stead_proto::id::NodeId;
+use stead_proto::report::inspection::Inspection;
 use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
 use stead_proto::order::Act;
 use stead_proto::state::State;
@@ -79,43 +80,76 @@ fn until(text: &str) -> Result<Until, String> {
 
 /// `away`: whether the site can be left alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Away {
+pub(super) struct Away {
     /// Whether no finding blocks.
-    ready: bool,
+    pub(super) ready: bool,
     /// The end of the absence.
     until_unix_ms: u64,
     /// Whether an absence has begun that lasts at least so long.
     started: bool,
     /// The most urgent first.
-    findings: Vec<Finding>,
+    findings: Vec<Item>,
+}
+
+/// A finding, with the fields that only `away` has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Item {
+    #[serde(flatten)]
+    finding: Finding,
+    /// Its kind, or `status` for all that degrades the mesh.
+    check: &'static str,
+    /// Whether it makes the answer no.
+    blocks: bool,
+    /// What to do.
+    fix: String,
 }
 
 impl Document for Away {
     const KIND: &'static str = "away";
 }
 
+impl AwayArgs {
+    /// Only the question, with the default options.
+    pub(super) fn asking_about(time: &str) -> Result<Self, Failure> {
+        let time = Some(until(time).map_err(Failure::Usage)?);
+        Ok(Self { time, start: false, end: false, allow_uncovered_data: false, rdap: rdap::REGISTRIES_URL.into() })
+    }
+}
+
+impl Outcome for Away {
+    fn text(&self, paint: Paint) -> String {
+        render(self, paint)
+    }
+
+    fn exit(&self) -> Exit {
+        if self.ready { Exit::Ok } else { Exit::Degraded }
+    }
+}
+
 pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Failure> {
-    if args.start || args.end {
+    if !args.end {
+        return session.output.finish(&check(session, args).await?);
+    }
+    session.submitter()?;
+    let answers = session.ask().await;
+    if state(&Agreement::of(&answers))?.0.absence.is_none() {
+        return Err(Failure::Failed("nothing to do: no absence has begun".into()));
+    }
+    finish(session, &order(session, Act::Away(None), &answers, "the absence has ended".into()).await?)
+}
+
+/// Also begins the absence, with `--start`.
+pub(super) async fn check(session: &Session, args: &AwayArgs) -> Result<Away, Failure> {
+    let until = args.time.as_ref().ok_or_else(|| Failure::Usage("say how long, such as 3w".into()))?;
+    if args.start {
         session.submitter()?;
     }
-    if args.time.is_some() {
-        pages::wait_until_checked(session).await;
-    }
+    pages::wait_until_checked(session).await;
     // The servers' reports, which are read next, then have these results too.
-    let comparisons =
-        if args.time.is_some() { release::compare_with_holder(session).await } else { BTreeMap::new() };
+    let comparisons = release::compare_with_holder(session).await;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
-    let Some(until) = &args.time else {
-        if state.absence.is_none() {
-            return Err(Failure::Failed("nothing to do: no absence has begun".into()));
-        }
-        return finish(
-            session,
-            &order(session, Act::Away(None), &answers, "the absence has ended".into()).await?,
-        );
-    };
     let answering = state.trusted().filter(|node| agreement.status_of(*node).is_some());
     let asked = ask_each(&session.access, &answers, answering, &Request::Forecast, FORECAST_WITHIN);
     let asked = async { tokio::join!(asked, registrations(state, &args.rdap)) };
@@ -126,25 +160,18 @@ pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Fail
     if args.start {
         order(session, Act::Away(Some(until.unix_ms)), &answers, String::new()).await?;
     }
-    let away = judge(&Facts {
-        agreement: &agreement,
-        state,
+    // `3w` ends a little later each time that it is typed.
+    let lasts = |absence: &Absence| absence.until_unix_ms.saturating_add(DAY_MS / 2) >= until.unix_ms;
+    let absence = PlannedAbsence {
+        now_unix_ms: now_unix_ms(),
+        until: until.clone(),
+        is_started: args.start || state.absence.as_ref().is_some_and(lasts),
+        allows_uncovered_data: args.allow_uncovered_data,
         forecasts: forecasts.into_iter().filter_map(forecast).collect(),
-        inspections,
         comparisons,
         registrations,
-        now_unix_ms: now_unix_ms(),
-        until,
-        allows_uncovered_data: args.allow_uncovered_data,
-        // `3w` ends a little later each time that it is typed.
-        is_started: args.start
-            || state
-                .absence
-                .as_ref()
-                .is_some_and(|absence| absence.until_unix_ms.saturating_add(DAY_MS / 2) >= until.unix_ms),
-    });
-    session.output.document(&away, |away| render(away, session.output.paint))?;
-    Ok(if away.ready { Exit::Ok } else { Exit::Degraded })
+    };
+    Ok(judge(&agreement, inspections, absence))
 }
 
 async fn registrations(
@@ -167,21 +194,36 @@ async fn registrations(
     futures_util::future::join_all(asked.map(ask)).await.into_iter().flatten().collect()
 }
 
-fn judge(facts: &Facts<'_>) -> Away {
-    let mut findings = [preparation::findings(facts), expiries::findings(facts)].concat();
-    findings.sort_by_key(|finding| (!finding.blocks, finding.due_unix_ms.unwrap_or(u64::MAX)));
-    findings.dedup();
-    let ready = findings.iter().all(|finding| !finding.blocks);
-    Away { ready, until_unix_ms: facts.until.unix_ms, started: facts.is_started, findings }
+pub(super) fn judge(agreement: &Agreement<'_>, inspections: BTreeMap<NodeId, Inspection>, absence: PlannedAbsence) -> Away {
+    let (now_unix_ms, until_unix_ms, started) = (absence.now_unix_ms, absence.until.unix_ms, absence.is_started);
+    let evidence = Evidence { inspections, absence: Some(absence) };
+    let mut items = Vec::new();
+    for mut finding in findings::all(agreement, &view::mesh(agreement), &evidence) {
+        // A fallback level says the same as the first, and the second ends in a moment.
+        if matches!(finding.kind, FindingKind::LeaseGate | FindingKind::Behind) {
+            continue;
+        }
+        let mut check = finding.kind.as_str();
+        if finding.severity.fails_status() || finding.kind == FindingKind::Setup {
+            check = "status";
+            finding.due_unix_ms = Some(now_unix_ms);
+        }
+        let fix = finding.remedy.clone().unwrap_or_else(|| "See `stead status --all`.".into());
+        items.push(Item { check, blocks: finding.severity.fails_away(), fix, finding });
+    }
+    items.sort_by_key(|item| (!item.blocks, item.finding.due_unix_ms.unwrap_or(u64::MAX)));
+    Away { ready: !items.iter().any(|item| item.blocks), until_unix_ms, started, findings: items }
 }
 
 fn render(away: &Away, paint: Paint) -> String {
-    let (blocking, advice): (Vec<_>, Vec<_>) = away.findings.iter().partition(|finding| finding.blocks);
+    let (blocking, others): (Vec<_>, Vec<_>) = away.findings.iter().partition(|item| item.blocks);
+    let (unchecked, advice): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|item| item.finding.severity == Severity::Unchecked);
     let mut text = String::new();
-    for (heading, findings) in [("Fix before you leave", &blocking), ("Worth doing", &advice)] {
-        if !findings.is_empty() {
-            let line = |finding: &&Finding| format!("- {}\n    {}\n", finding.text, finding.fix);
-            let _ = writeln!(text, "{heading}:\n{}", String::from_iter(findings.iter().map(line)));
+    for (heading, items) in [("Fix before you leave", &blocking), ("Not checked", &unchecked), ("Worth doing", &advice)] {
+        if !items.is_empty() {
+            let lines: String = items.iter().map(|item| format!("- {}\n    {}\n", item.finding.text, item.fix)).collect();
+            let _ = writeln!(text, "{heading}:\n{lines}");
         }
     }
     let until = day(away.until_unix_ms);

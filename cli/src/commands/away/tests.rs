@@ -4,10 +4,8 @@ use super::*;
 use crate::sample::{self, NOW_UNIX_MS};
 use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
 use stead_proto::features::absence::stores::Store;
-use stead_proto::id::NodeId;
 use stead_proto::incident::{Incident, IncidentKind, Line};
 use stead_proto::incident_text::IncidentText;
-use stead_proto::report::inspection::Inspection;
 
 fn in_days(days: u64) -> u64 {
     NOW_UNIX_MS + days * DAY_MS
@@ -35,23 +33,12 @@ fn with_everything_due_in(days: u64) -> Away {
         ],
     };
     let registration = Registration { domain: "example.org".into(), expires_unix_ms: in_days(days + 3) };
-    judge(&Facts {
-        agreement: &agreement,
-        state: agreement.state().unwrap(),
-        comparisons: [].into(),
-        forecasts: [
-            (NodeId(1), Forecast::default()),
-            (NodeId(2), forecast),
-            (NodeId(3), Forecast::default()),
-        ]
-        .into(),
-        inspections: BTreeMap::new(),
+    let absence = PlannedAbsence {
+        forecasts: [(NodeId(1), Forecast::default()), (NodeId(2), forecast), (NodeId(3), Forecast::default())].into(),
         registrations: [("www.example.org".into(), Ok(registration))].into(),
-        now_unix_ms: NOW_UNIX_MS,
-        until: &Until { unix_ms: in_days(21), typed: "3w".into() },
-        is_started: false,
-        allows_uncovered_data: false,
-    })
+        ..sample::three_weeks()
+    };
+    judge(&agreement, BTreeMap::new(), absence)
 }
 
 #[test]
@@ -69,38 +56,28 @@ fn the_json_of_away_keeps_its_shape() {
 #[test]
 fn what_runs_out_more_than_two_days_after_the_return_is_no_finding() {
     let dated = |days| {
-        with_everything_due_in(days).findings.iter().filter(|finding| finding.due_unix_ms.is_some()).count()
+        with_everything_due_in(days).findings.iter().filter(|item| item.finding.due_unix_ms.is_some()).count()
     };
     assert_eq!([dated(20), dated(23), dated(24)], [4, 1, 0]);
 }
 
 /// The findings of one check in the sample mesh.
-fn findings_of(check: &str, incidents: &[Incident], scheduled: &[&str]) -> Vec<Finding> {
-    let answers = sample::healthy();
-    let agreement = Agreement::of(&answers);
-    let mut state = agreement.state().unwrap().clone();
+fn findings_of(check: &str, incidents: &[Incident], scheduled: &[&str]) -> Vec<Item> {
+    let mut answers = sample::healthy();
     let by_id = BTreeMap::from_iter(incidents.iter().map(|incident| (incident.id, incident)));
-    state.incidents = serde_json::from_str(&serde_json::to_string(&by_id).unwrap()).unwrap();
+    for node in 1..=3 {
+        sample::status(&mut answers, node).state.incidents = serde_json::from_str(&serde_json::to_string(&by_id).unwrap()).unwrap();
+    }
     let scheduled = scheduled.iter().map(ToString::to_string).collect();
-    let away = judge(&Facts {
-        agreement: &agreement,
-        state: &state,
-        comparisons: [].into(),
-        forecasts: [].into(),
-        inspections: [(NodeId(1), Inspection { scheduled, ..Inspection::default() })].into(),
-        registrations: [].into(),
-        now_unix_ms: NOW_UNIX_MS,
-        until: &Until { unix_ms: in_days(21), typed: "3w".into() },
-        is_started: false,
-        allows_uncovered_data: false,
-    });
-    away.findings.into_iter().filter(|finding| finding.check == check).collect()
+    let inspections = [(NodeId(1), Inspection { scheduled, ..Inspection::default() })].into();
+    let away = judge(&Agreement::of(&answers), inspections, sample::three_weeks());
+    away.findings.into_iter().filter(|item| item.check == check).collect()
 }
 
 #[test]
 fn without_a_recipient_the_answer_is_no() {
     assert!(
-        matches!(&findings_of("notify", &[], &[])[..], [only] if only.blocks && only.text.contains("Nobody"))
+        matches!(&findings_of("notify", &[], &[])[..], [only] if only.blocks && only.finding.servers.is_empty())
     );
 }
 

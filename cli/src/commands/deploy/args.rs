@@ -5,6 +5,8 @@ use clap::Args;
 use std::path::PathBuf;
 use stead_proto::id::Name;
 
+pub(crate) const OPERATOR: &str = "operator";
+
 /// Install stead on your servers by ssh, and start the mesh
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
@@ -46,7 +48,7 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     /// Your name as an operator
-    #[arg(long, value_name = "NAME", default_value = "operator")]
+    #[arg(long, value_name = "NAME", default_value = OPERATOR)]
     pub(crate) operator: Name,
     /// The program to install; one for each architecture [default: this release]
     #[arg(long = "program", value_name = "FILE")]
@@ -64,7 +66,7 @@ pub(crate) struct DeployArgs {
     #[arg(long, group = "newcomers", conflicts_with = "upgrade")]
     pub(crate) replace: bool,
     /// Check the servers, show what would be done, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     pub(crate) check: bool,
     /// Go on even if a health check fails, because the application is really down
     #[arg(long)]

@@ -15,7 +15,7 @@
 use stead_proto::incident::IncidentKind;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until, until_within};
-use crate::commands::shared::servers::checks::deadline;
+use crate::commands::shared::servers::checks::{FailingChecks, deadline};
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
 use crate::features::firewall::trial as firewall_trial;
@@ -23,7 +23,7 @@ use crate::json::{Endpoint, Incident, EndpointState};
 use crate::output::note;
 use crate::site_file::{SiteFile, write};
 use crate::view;
-use crate::view::unfinished::{INTERIM_SITE, is_interim};
+use crate::stored_text::setup::{CHOOSING_HOLDERS, INTERIM_SITE, is_choosing_holders, is_interim};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::Name;
@@ -36,19 +36,8 @@ use stead_proto::service::Service;
 use stead_proto::site::{EndpointSpec, MembershipPolicy, Ports, Site};
 use stead_proto::state::State;
 
-/// The second line of version 2. While that is the newest, a drained server is the deployment's doing.
-const CHOOSING_HOLDERS: &str =
-    "# The servers that did not serve the site are drained until it has its first holder.\n";
-
 /// The servers that answer the visitors of each endpoint before stead does.
 pub(super) type Serving = BTreeMap<Name, BTreeSet<Name>>;
-
-/// Whether the endpoints may begin while their checks fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailingChecks {
-    Refuse,
-    Allow,
-}
 
 /// The site of the genesis.
 pub(super) fn without_effects(site: &Site) -> Site {
@@ -91,7 +80,6 @@ pub(super) async fn begin(
         |mesh: &Agreement<'_>| mesh.state().is_some_and(|state| state.version >= MeshVersion::NEWEST);
     until(session, "waiting until the mesh can store the site", is_newest).await;
     let state = settled_state(&Agreement::of(&session.ask().await))?.clone();
-    let is_choosing = state.site_history.last().is_some_and(|newest| newest.text.contains(CHOOSING_HOLDERS));
     if state.site.endpoints.is_empty() && !file.site.endpoints.is_empty() {
         let checks_only = without_effects(&file.site);
         if state.site.services != checks_only.services {
@@ -104,7 +92,7 @@ pub(super) async fn begin(
         drain_all_but(session, &serving.values().flatten().collect()).await?;
         let site = with_endpoints(&file.site, serving);
         apply(session, site.clone(), interim_text(CHOOSING_HOLDERS, &site)).await?;
-    } else if !is_choosing {
+    } else if !is_choosing_holders(&state) {
         return Ok(());
     }
     let held = wait_for_holders(session).await;

@@ -12,6 +12,7 @@ mod architectures;
 mod args;
 mod first_site;
 mod install;
+mod known;
 mod logins;
 mod newcomers;
 mod output;
@@ -27,7 +28,7 @@ mod upgrader;
 use super::init::first_file;
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
-use super::shared::servers::checks::{DryRuns, Present};
+use super::shared::servers::checks::{DryRuns, FailingChecks, Present};
 use super::shared::servers::destinations;
 use super::shared::servers::supplies::{NFT, Packages, Supplies};
 use super::shared::session::{Global, Session};
@@ -36,10 +37,11 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
 use crate::site_file::SiteFile;
 use crate::words::list;
-use crate::{preflight, progress, view};
-pub(super) use args::DeployArgs;
-use first_site::{FailingChecks, Serving};
+use crate::{preflight, progress};
+pub(super) use args::{DeployArgs, OPERATOR};
+use first_site::Serving;
 use futures_util::future::join_all;
+use known::Known;
 use output::{Deployed, DeployedNode};
 use program::{Programs, hash};
 use server::{Server, all, all_before_changes, context};
@@ -81,7 +83,7 @@ pub(super) fn run(args: &DeployArgs, global: &Global, output: &Output) -> Result
     let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
         tokio::select! {
-            ended = deploy(args, global, output) => ended,
+            ended = deploy(args, global, output) => output.finish(&ended?),
             _ = tokio::signal::ctrl_c() => Err(Failure::Failed(
                 "interrupted; run the same command again to continue".into(),
             )),
@@ -91,7 +93,7 @@ pub(super) fn run(args: &DeployArgs, global: &Global, output: &Output) -> Result
     ended
 }
 
-async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+pub(super) async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<Deployed, Failure> {
     let started = Instant::now();
     let ssh = Ssh::new(&args.ssh)
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
@@ -105,7 +107,7 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
         check_servers(args, &servers, Some(hash(&mesh.genesis)))?;
         let (to_do, next_steps) = newcomers::admit(args, &mesh, &mut servers).await?;
         let deployment = Deployment { args, global, output, started, directory, servers };
-        return deployment.report(&mesh, to_do, next_steps);
+        return Ok(deployment.with_newcomers(&mesh, to_do, next_steps));
     }
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let file = first_file(args.site.as_deref(), &names)?;
@@ -127,7 +129,7 @@ impl Deployment<'_> {
         mut self,
         existing: Option<ExistingMesh>,
         file: Option<SiteFile>,
-    ) -> Result<Exit, Failure> {
+    ) -> Result<Deployed, Failure> {
         let upgrader =
             Upgrader::open(self.args, self.global, *self.output, existing, &self.directory).await?;
         check_servers(self.args, &self.servers, Some(hash(&upgrader.genesis)))?;
@@ -143,15 +145,14 @@ impl Deployment<'_> {
         let (cluster, context) =
             (Some(upgrader.cluster.to_string()), upgrader.context_file.display().to_string());
         let deployed = Deployed { cluster, context, ..self.deployed(None, &prepared) };
-        self.output.document(&deployed.with_steps(vouching.next_steps(&self.servers)), output::render)?;
-        Ok(Exit::Ok)
+        Ok(Deployed { is_enough: true, ..deployed.with_steps(vouching.next_steps(&self.servers)) })
     }
 
     async fn install(
         mut self,
         existing: Option<ExistingMesh>,
         file: Option<SiteFile>,
-    ) -> Result<Exit, Failure> {
+    ) -> Result<Deployed, Failure> {
         let (args, genesis) = (self.args, existing.as_ref().map(|existing| hash(&existing.bytes)));
         check_servers(args, &self.servers, genesis.clone())?;
         let is_new = |server: &&Server| genesis.is_some() && server.survey.fact("key") != "yes";
@@ -188,10 +189,7 @@ impl Deployment<'_> {
                 ],
                 (true, None) => settle::problems(&Agreement::of(&answers), &prepared.known()),
             };
-            let deployed =
-                Deployed { to_do: todo.len(), ..deployed }.with_steps(prepared.next_steps(problems));
-            self.output.document(&deployed, output::render)?;
-            return Ok(if deployed.well { Exit::Ok } else { Exit::Degraded });
+            return Ok(Deployed { to_do: todo.len(), ..deployed }.with_steps(prepared.next_steps(problems)));
         }
         if asks && !todo.is_empty() {
             confirm(&format!("Planned changes:\n  {}", todo.join("\n  ")), args.yes).await?;
@@ -199,7 +197,7 @@ impl Deployment<'_> {
         if prepared
             .pending
             .as_ref()
-            .is_some_and(|file| !file.text.starts_with(view::unfinished::PROTECT_SITE))
+            .is_some_and(|file| !file.text.starts_with(crate::stored_text::setup::PROTECT_SITE))
         {
             Begun::forget(&context_file(&self.directory))?;
         }
@@ -239,17 +237,14 @@ impl Deployment<'_> {
             && prepared.supplies.missing_programs().is_empty()
             && prepared.dry_runs.failing().count() == 0;
         let deployed = self.deployed(Some(&existing), &prepared).with_steps(prepared.next_steps(problems));
-        self.output.document(&deployed, output::render)?;
-        Ok(if lacks_only_secrets { Exit::Ok } else { Exit::Degraded })
+        Ok(Deployed { is_enough: lacks_only_secrets, ..deployed })
     }
 
     /// After --add or --replace.
-    fn report(&self, mesh: &Upgrader, to_do: usize, next_steps: Vec<String>) -> Result<Exit, Failure> {
+    fn with_newcomers(&self, mesh: &Upgrader, to_do: usize, next_steps: Vec<String>) -> Deployed {
         let (cluster, context) = (Some(mesh.cluster.to_string()), mesh.context_file.display().to_string());
         let deployed = Deployed { cluster, context, to_do, ..self.deployed(None, &Preparation::default()) };
-        let deployed = deployed.with_steps(next_steps);
-        self.output.document(&deployed, output::render_newcomers)?;
-        Ok(if deployed.well { Exit::Ok } else { Exit::Degraded })
+        Deployed { are_newcomers: true, ..deployed.with_steps(next_steps) }
     }
 
     /// Changes nothing. `mesh` has no answers before the first deployment.
@@ -320,7 +315,7 @@ impl Deployment<'_> {
             let apply = format!("`stead apply {}`", self.args.site.clone().unwrap_or_default().display());
             if file.site.firewall.is_some() && prepared.supplies.missing_programs().contains(NFT) {
                 problems.push(format!("The firewall is off. When all servers have nftables, run {apply}."));
-                known.extend(view::unfinished::interim_site(&Agreement::of(&session.ask().await)));
+                known.is_unfinished = true;
             } else if let Err(failure) = first_site::finish(session, file, self.args.yes).await {
                 let lack = if file.site.firewall.is_some() {
                     "its firewall"
@@ -367,6 +362,8 @@ impl Deployment<'_> {
             well: false,
             took_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             next_steps: Vec::new(),
+            is_enough: false,
+            are_newcomers: false,
         }
     }
 }
@@ -386,13 +383,8 @@ impl Preparation {
         }
     }
 
-    /// The words by which a problem of the mesh is recognised as one of [`Self::next_steps`].
-    fn known(&self) -> Vec<String> {
-        let services = self
-            .dry_runs
-            .failing()
-            .flat_map(|name| [format!("Service {name} fails"), format!("{name} fails on every")]);
-        services.chain(self.supplies.missing_names().map(String::from)).collect()
+    fn known(&self) -> Known {
+        Known::new(&self.supplies, self.dry_runs.failing().map(ToString::to_string).collect())
     }
 
     fn next_steps(&self, problems: Vec<String>) -> Vec<String> {

@@ -3,6 +3,8 @@
 //! **Invariant.** A server that still answers is never replaced. A new server has its program and its key before the old one is removed,
 //! and the same command goes on after an interruption.
 
+use std::collections::BTreeSet;
+use super::known::Known;
 use super::architectures::{self, Machine};
 use super::args::DeployArgs;
 use super::server::{Server, all, all_before_changes};
@@ -18,7 +20,7 @@ use crate::commands::shared::servers::supplies::{Packages, Supplies};
 use crate::commands::shared::servers::{Reached, destinations};
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::view;
 use futures_util::future::join_all;
 use std::time::Duration;
@@ -199,8 +201,8 @@ async fn check_fit(
         match (survey, shared) {
             (Ok(_), _) => machines.push(machine),
             (Err(why), Some(what)) => {
-                note(&format!(
-                    "warning: {what} needs the architecture of {name}, which was not checked: {why}."
+                warn(&format!(
+                    "{what} needs the architecture of {name}, which was not checked: {why}."
                 ));
             }
             (Err(_), None) => {}
@@ -287,8 +289,7 @@ async fn next_steps(
         steps.push("Run `stead sync` to copy the code, then follow `stead status`.".into());
         return steps;
     }
-    let needs_operator =
-        |mesh: &Agreement<'_>| view::mesh(mesh).advice.concat().contains("`stead database replace");
+    let needs_operator = |mesh: &Agreement<'_>| settle::needs_operator(&view::faults(mesh));
     let has_votes = |mesh: &Agreement<'_>| {
         let Some(state) = mesh.state() else { return false };
         let mut voters = servers.iter().filter_map(|server| state.member_named(server.target.name.as_str()));
@@ -297,7 +298,7 @@ async fn next_steps(
     let within = Duration::from_millis(site.charter.promote_after_ms.into()).min(VOTES_WITHIN) + VOTES_WITHIN;
     until_within(session, within, "waiting for the new vote", |mesh| has_votes(mesh) || needs_operator(mesh))
         .await;
-    let known = Vec::from_iter(supplies.missing_names().map(String::from));
+    let known = Known::new(supplies, BTreeSet::new());
     steps.extend(settle::remaining_problems(session, &known).await);
     steps
 }

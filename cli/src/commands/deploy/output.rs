@@ -1,14 +1,16 @@
 //! The JSON and text output of `stead deploy`.
 
+use crate::exit::Exit;
 use crate::json::Document;
-use crate::render::{FEW_VOTERS_WARNING, short};
+use crate::output::Outcome;
+use crate::render::{FEW_VOTERS_WARNING, Paint, short};
 use crate::words::{list, span};
 use serde::Serialize;
 use std::fmt::Write;
 
 /// `deploy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Deployed {
+pub(crate) struct Deployed {
     /// The mesh ID, 64 hexadecimal digits; `null` if the mesh is not created yet.
     pub(super) cluster: Option<String>,
     /// The operator's context file.
@@ -25,17 +27,34 @@ pub(super) struct Deployed {
     pub(super) took_ms: u64,
     /// What is left for the operator to do, one step each.
     pub(super) next_steps: Vec<String>,
+    /// Whether a script may go on, whatever is left to do.
+    #[serde(skip)]
+    pub(super) is_enough: bool,
+    /// Whether `nodes` were added to a mesh that ran.
+    #[serde(skip)]
+    pub(super) are_newcomers: bool,
 }
 
 impl Deployed {
     /// The mesh is well if nothing is left to do.
     pub(super) fn with_steps(self, next_steps: Vec<String>) -> Self {
-        Self { well: self.to_do == 0 && next_steps.is_empty(), next_steps, ..self }
+        let well = self.to_do == 0 && next_steps.is_empty();
+        Self { well, is_enough: well, next_steps, ..self }
     }
 }
 
 impl Document for Deployed {
     const KIND: &'static str = "deploy";
+}
+
+impl Outcome for Deployed {
+    fn text(&self, _: Paint) -> String {
+        if self.are_newcomers { render_newcomers(self) } else { render(self) }
+    }
+
+    fn exit(&self) -> Exit {
+        if self.is_enough { Exit::Ok } else { Exit::Degraded }
+    }
 }
 
 /// A server of a deployed mesh.
@@ -55,7 +74,7 @@ pub(super) struct DeployedNode {
     pub(super) missing: Vec<String>,
 }
 
-pub(super) fn render(deployed: &Deployed) -> String {
+fn render(deployed: &Deployed) -> String {
     let nodes = deployed.nodes.len();
     if deployed.to_do > 0 {
         return format!("{} of {nodes} servers need changes. Nothing was changed.\n", deployed.to_do);
@@ -85,7 +104,7 @@ pub(super) fn render(deployed: &Deployed) -> String {
     text
 }
 
-pub(super) fn render_newcomers(deployed: &Deployed) -> String {
+fn render_newcomers(deployed: &Deployed) -> String {
     let names = list(&Vec::from_iter(deployed.nodes.iter().map(|node| node.name.as_str())));
     match (deployed.to_do, deployed.next_steps.as_slice()) {
         (1.., _) => "Nothing was changed.\n".into(),

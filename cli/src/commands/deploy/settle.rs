@@ -1,5 +1,7 @@
 //! Waits for a deployed mesh: first until it has formed, at the end until nothing more happens by itself.
 
+use super::known::Known;
+use crate::json::{Finding, FindingKind};
 use super::server::Server;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
@@ -34,25 +36,33 @@ pub(super) async fn formed(session: &Session, servers: &[Server]) -> Result<(), 
     )))
 }
 
-/// Waits until the mesh has no problems but those that need the operator. A problem that mentions one of the `known`
-/// words is among the next steps already. Returns the others.
-pub(super) async fn remaining_problems(session: &Session, known: &[String]) -> Vec<String> {
-    let needs_operator = |problem: &String| problem.contains("`stead database replace");
+/// Waits until the mesh has no faults but those that need the operator. Returns those that are not `known`.
+pub(super) async fn remaining_problems(session: &Session, known: &Known) -> Vec<String> {
     let has_settled = |mesh: &Agreement<'_>| {
-        let problems = problems(mesh, known);
-        let of_pages = pages::view::problems(mesh);
-        problems.iter().any(needs_operator)
-            || (problems.iter().all(|problem| of_pages.contains(problem)) && pages::view::are_decided(mesh))
+        let faults = new_faults(mesh, known);
+        let are_of_pages = faults.iter().all(|fault| fault.kind == FindingKind::Pages);
+        needs_operator(&faults) || (are_of_pages && pages::findings::are_decided(mesh))
     };
     until_within(session, HEALTHY_WITHIN, "waiting until the mesh is healthy", has_settled).await;
     problems(&Agreement::of(&session.ask().await), known)
 }
 
-/// The mesh's problems, except those that mention one of the `known` words.
-pub(super) fn problems(mesh: &Agreement<'_>, known: &[String]) -> Vec<String> {
-    let (_, mut problems) = view::advice::problems(&view::mesh(mesh), mesh);
-    problems.retain(|problem| !known.iter().any(|word| problem.contains(word)));
-    problems
+/// The mesh's faults that are not `known`, as next steps.
+pub(super) fn problems(mesh: &Agreement<'_>, known: &Known) -> Vec<String> {
+    new_faults(mesh, known).iter().map(Finding::line).collect()
+}
+
+/// Whether waiting is in vain.
+pub(super) fn needs_operator(faults: &[Finding]) -> bool {
+    faults.iter().any(|fault| fault.kind == FindingKind::OtherData)
+}
+
+fn new_faults(mesh: &Agreement<'_>, known: &Known) -> Vec<Finding> {
+    let mut faults = view::faults(mesh);
+    if let Some(state) = mesh.state() {
+        faults.retain(|fault| !known.explains(&state.site, fault));
+    }
+    faults
 }
 
 /// Why the mesh has not formed, and what to check.

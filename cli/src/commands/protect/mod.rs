@@ -32,12 +32,13 @@ mod survey_tests;
 mod tests;
 
 use super::deploy::targets::{context_file, default_directory, ip_of, name_and_destination};
+use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, ms, settled_state};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
-use crate::output::{Output, note};
+use crate::output::{Output, note, warn};
 use crate::site_file::SiteFile;
 use crate::words::{hex, size};
 use crate::{file, progress};
@@ -54,7 +55,7 @@ use std::time::Instant;
 use stead_deploy::servers::{self, Host, Ssh, application};
 use stead_node::base::replace;
 use stead_proto::state::State;
-use steps::{Server, Steps};
+use steps::{Deployment, Server, Steps, name};
 use survey::Survey;
 
 const PASSWORD_FILE: &str = "backup.password";
@@ -93,7 +94,7 @@ pub(super) struct ProtectArgs {
     #[arg(long, conflicts_with_all = ["check", "witness"])]
     replace: bool,
     /// Show the plan, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     check: bool,
     /// A name that visitors use, the main one first [default: the web server's, if it has one]
     #[arg(long = "domain", value_name = "NAME")]
@@ -124,7 +125,7 @@ pub(super) struct ProtectArgs {
     out: Option<PathBuf>,
     /// The program to install; one for each architecture [default: this release]
     #[arg(long = "program", value_name = "FILE")]
-    programs: Vec<String>,
+    programs: Vec<PathBuf>,
     /// The ssh command
     #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
     ssh: String,
@@ -186,11 +187,19 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
             [&first, standby].map(|server| (server.name.clone(), server.host.destination().into()));
         Begun { kept, standby, witness: name_and_destination(witness)? }.record(&context)?;
     }
-    let variables = [("STEAD_CONTEXT", context.to_string_lossy().into()), ("STEAD_SSH", args.ssh.clone())];
-    let steps =
-        Steps { goal, first: &first, standby, file: &file, path: &args.site, runner: Runner::new(variables) };
-    let words = deploy_arguments(args, goal);
-    let ready = steps.runner.until_ctrl_c(steps.take_all(&words, reached, open)).await?;
+    let steps = Steps {
+        goal,
+        first: &first,
+        standby,
+        file: &file,
+        path: &args.site,
+        ssh: &args.ssh,
+        runner: Runner::default(),
+    };
+    let global = Global { context: Some(context.clone()), timeout: None, ..global.clone() };
+    let deployment = Deployment { args: deploy_arguments(args, goal)?, global: &global, output };
+    let work = steps.take_all(deployment, reached, || Ok(open()?.for_step()));
+    let ready = steps.runner.until_interrupted(work).await?;
     let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
     let notifies = !file.site.notify.is_empty();
     output.document(
@@ -205,16 +214,32 @@ pub(super) fn has_made(state: &State) -> bool {
     Stage::of(state).is_ok_and(|stage| stage.is_some())
 }
 
-fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Vec<String> {
-    let standby = args.standby.as_deref().unwrap_or_default();
-    let servers: &[&str] = match goal {
-        Goal::Protect { witness } => &[&args.server, standby, "--witness", witness],
-        Goal::Replace => &[standby, "--replace"],
+/// The step adds the site file.
+fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Result<DeployArgs, Failure> {
+    let standby = args.standby.clone().unwrap_or_default();
+    let (nodes, witnesses) = match goal {
+        Goal::Protect { witness } => (vec![args.server.clone(), standby], vec![witness.into()]),
+        Goal::Replace => (vec![standby], Vec::new()),
     };
-    let mut words = Vec::from_iter(servers.iter().map(ToString::to_string));
-    words.extend(args.out.iter().flat_map(|out| ["--out".into(), out.to_string_lossy().into()]));
-    words.extend(args.programs.iter().flat_map(|program| ["--program".into(), program.clone()]));
-    words
+    Ok(DeployArgs {
+        nodes,
+        witnesses,
+        learners: Vec::new(),
+        addresses: Vec::new(),
+        site: None,
+        uplink: None,
+        out: args.out.clone(),
+        operator: name(OPERATOR)?,
+        programs: args.programs.clone(),
+        ssh: args.ssh.clone(),
+        upgrade: false,
+        add: false,
+        replace: goal == Goal::Replace,
+        check: false,
+        allow_failing_checks: false,
+        no_packages: false,
+        yes: true,
+    })
 }
 
 fn check(
@@ -365,8 +390,8 @@ async fn site_file(
     choices.reload = questions::reload(&Managed::all(&first.survey, &parse(&choices)?.site));
     let file = parse(&choices)?;
     if site_text::ordered(&plan, &choices).count() < plan.certificates.len() {
-        note(&format!(
-            "warning: certbot keeps each certificate with a name outside {}. Run `stead sync` after its renewals.",
+        warn(&format!(
+            "certbot keeps each certificate with a name outside {}. Run `stead sync` after its renewals.",
             choices.zone
         ));
     }

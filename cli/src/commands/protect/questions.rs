@@ -5,7 +5,7 @@ use super::overrides::Managed;
 use super::plan::Plan;
 use super::site_text::Choices;
 use crate::exit::Failure;
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::site_file::{SiteFile, toml_text};
 use crate::words::terminal_safe;
 use std::io::IsTerminal as _;
@@ -70,8 +70,8 @@ async fn webhook(args: &ProtectArgs) -> Result<Option<String>, Failure> {
     };
     match &webhook {
         Some(url) => check_webhook(url)?,
-        None => note(
-            "warning: nobody will be notified when something fails, so `stead away` will say no. --notify URL names a recipient.",
+        None => warn(
+            "nobody will be notified when something fails, so `stead away` will say no. --notify URL names a recipient.",
         ),
     }
     Ok(webhook)

@@ -8,7 +8,7 @@ use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
 use crate::file;
-use crate::output::note;
+use crate::output::warn;
 use crate::site_file::SiteFile;
 use stead_proto::order::Act;
 use stead_proto::site::Site;
@@ -103,8 +103,8 @@ fn with_new_address(
     if let Some(text) = text.filter(|text| *text != file.text) {
         return SiteFile::parse(&shown, &text).map_err(Failure::Problems);
     }
-    note(&format!(
-        "warning: visitors of {name} are sent to addresses.{name} under [tokens] in {shown}. If the new server has another address, \
+    warn(&format!(
+        "visitors of {name} are sent to addresses.{name} under [tokens] in {shown}. If the new server has another address, \
          change it there, and run `stead apply {shown}`."
     ));
     Ok(file.clone())

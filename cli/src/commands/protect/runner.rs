@@ -1,77 +1,86 @@
-//! Runs the ordinary commands of stead for `protect`, and waits for the mesh. Ctrl-C ends both.
+//! Runs the ordinary commands of stead as steps of `protect`, and waits for the mesh. A signal ends both.
 
 use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
-use crate::commands::shared::session::Session;
+use crate::commands::shared::session::{Interruption, Session};
 use crate::exit::{Exit, Failure};
-use crate::output::note;
-use crate::{progress, view};
-use std::process::Stdio;
+use crate::output::{HeldNotes, Outcome, note};
+use crate::render::Paint;
+use crate::view;
 use std::time::Duration;
-use stead_deploy::servers::ssh::quoted;
-use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 
 pub(super) const AGAIN: &str = "Run the same command again to go on.";
 
+#[derive(Default)]
 pub(super) struct Runner {
-    /// They tell each command the mesh and the ssh command.
-    variables: [(&'static str, String); 2],
     /// It is locked while a command runs.
     command: Mutex<()>,
 }
 
 impl Runner {
-    pub(super) fn new(variables: [(&'static str, String); 2]) -> Self {
-        Self { variables, command: Mutex::new(()) }
-    }
-
-    /// Ends `work` at Ctrl-C. A command that runs gets the signal too, and has the time to clean up.
-    pub(super) async fn until_ctrl_c<T>(
-        &self,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        let mut work = std::pin::pin!(work);
+    /// Ends `work` at Ctrl-C or SIGTERM. A command that cleans up after a signal, as a drill does, has the time for that.
+    pub(super) async fn until_interrupted<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        // Once a command has caught SIGTERM, that no longer ends the process by itself.
+        let mut terminate = signal(SignalKind::terminate())
+            .map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")))?;
+        let mut work = Box::pin(work);
         tokio::select! {
             biased;
             _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
             ended = &mut work => return ended,
         }
-        tokio::select! {
-            biased;
-            _ = self.command.lock() => {}
-            _ = work => {}
+        if Interruption::is_expected() {
+            tokio::select! {
+                biased;
+                _ = self.command.lock() => {}
+                _ = work => {}
+            }
         }
         Err(Failure::Failed(format!("interrupted. {AGAIN}")))
     }
 
-    /// Runs a command. Its output is no part of this command's result.
-    pub(super) async fn stead(&self, words: &[&str], also_fine: &[Exit]) -> Result<Exit, Failure> {
-        let is_plain = |word: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@=:".contains(c));
-        let line = Vec::from_iter(
-            words.iter().map(|word| if is_plain(word) { (*word).into() } else { quoted(word) }),
-        )
-        .join(" ");
+    /// Runs the command `name`, and shows its notes. Its result may be any.
+    pub(super) async fn run<T>(&self, name: &str, command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let _running = self.command.lock().await;
-        note(&format!("$ stead {line}"));
-        let running = async {
-            let mut command = Command::new(std::env::current_exe()?);
-            command.args(words).envs(self.variables.clone()).stdin(Stdio::null()).output().await
-        };
-        let ended = progress::during("running", running).await;
-        let output = ended.map_err(|error| Failure::Failed(format!("cannot run stead: {error}")))?;
-        let exit =
-            [Exit::Ok].iter().chain(also_fine).find(|exit| Some(exit.code().into()) == output.status.code());
-        // The others advise the operator to do what the next steps do.
-        let is_shown = exit.is_none() || matches!(words.first(), Some(&("drill" | "away")));
-        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-        said.lines()
-            .filter(|line| is_shown || (line.starts_with("warning:") && !line.contains("health check")))
-            .for_each(note);
-        exit.copied().ok_or_else(|| {
-            Failure::Failed(format!("`stead {line}` did not succeed. Correct what it says above. {AGAIN}"))
+        Box::pin(command).await.map_err(|failure| {
+            note(&failure.to_string());
+            failed(name)
         })
     }
+
+    /// The same, but its notes are shown only if it fails.
+    pub(super) async fn quietly<T>(&self, name: &str, command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let command = Box::pin(command);
+        self.run(name, async {
+            let notes = HeldNotes::begin();
+            let ended = command.await;
+            if ended.is_err() {
+                notes.print();
+            }
+            ended
+        })
+        .await
+    }
+
+    /// The same, and it fails unless the command would exit with 0.
+    pub(super) async fn expect_success<T: Outcome>(
+        &self,
+        name: &str,
+        command: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<(), Failure> {
+        let command = Box::pin(command);
+        self.quietly(name, async { success_of(&command.await?) }).await
+    }
+}
+
+pub(super) fn success_of(outcome: &impl Outcome) -> Result<(), Failure> {
+    if outcome.exit() == Exit::Ok {
+        return Ok(());
+    }
+    Err(Failure::Failed(outcome.text(Paint::Plain).trim_end().into()))
 }
 
 pub(super) async fn wait(
@@ -86,4 +95,8 @@ pub(super) async fn wait(
     }
     let advice = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
     Err(Failure::Failed(format!("gave up {waiting}:\n- {advice}\nCorrect that. {AGAIN}")))
+}
+
+fn failed(name: &str) -> Failure {
+    Failure::Failed(format!("`stead {name}` did not succeed. Correct what it says above. {AGAIN}"))
 }

@@ -5,7 +5,7 @@
 
 use super::site_text::HEADER;
 use crate::site_file::write;
-use crate::view::unfinished::{PROTECT_SITE, is_interim};
+use crate::stored_text::setup::{PROTECT_SITE, is_interim};
 use stead_proto::features::files::spec::FilesKind;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::PagesSpec;

@@ -1,4 +1,4 @@
-//! Carries a site out, step by step. Most steps are ordinary commands of stead, which it shows and runs.
+//! Carries a site out, step by step. Most steps are ordinary commands of stead, which it calls.
 //!
 //! **Invariant.** Each step can be repeated, and the site keeps running if the command ends at any point.
 
@@ -6,23 +6,33 @@ use super::certbot::Served;
 use super::containers::volume_path;
 use super::goal::{Goal, Step};
 use super::overrides::Managed;
-use super::runner::{AGAIN, Runner, wait};
+use super::runner::{AGAIN, Runner, success_of, wait};
 use super::signed::{names_directory, names_stand_in};
 use super::site_text::ENDPOINT;
 use super::stages::Stage;
 use super::survey::Survey;
 use crate::agreement::Agreement;
-use crate::commands::apply::would_change;
-use crate::commands::shared::session::{Session, settled_state};
-use crate::exit::{Exit, Failure};
+use crate::commands::apply::{self, ApplyArgs, would_change};
+use crate::commands::away::{self, AwayArgs};
+use crate::commands::deploy::{self, DeployArgs};
+use crate::commands::drain::{self, DrainArgs};
+use crate::commands::drill::{self, DrillArgs};
+use crate::commands::shared::servers::checks::FailingChecks;
+use crate::commands::shared::session::{Global, Session, settled_state};
+use crate::exit::Failure;
+use crate::features::backup::command::run::RunArgs;
+use crate::features::database::command::CopyArgs;
+use crate::features::release::command::SyncArgs;
+use crate::features::{backup, database, release};
+use crate::render::Paint;
 use crate::features::database::view::databases;
-use crate::output::note;
+use crate::output::{Outcome as _, Output, note};
 use crate::site_file::SiteFile;
 use crate::words::span;
 use crate::{progress, view};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use stead_deploy::servers::{Host, RemoteError, application};
 use stead_proto::features::backup::BackupSeen;
@@ -63,7 +73,15 @@ pub(super) struct Steps<'a> {
     pub(super) standby: &'a Server,
     pub(super) file: &'a SiteFile,
     pub(super) path: &'a Path,
+    pub(super) ssh: &'a str,
     pub(super) runner: Runner,
+}
+
+/// All that `stead deploy` needs but the site.
+pub(super) struct Deployment<'a> {
+    pub(super) args: DeployArgs,
+    pub(super) global: &'a Global,
+    pub(super) output: &'a Output,
 }
 
 /// Where a run has found the mesh.
@@ -75,25 +93,25 @@ struct Start {
 }
 
 impl Steps<'_> {
-    /// Goes on after the stage that the mesh has `reached`. `servers` are the arguments of `stead deploy` that name them.
+    /// Goes on after the stage that the mesh has `reached`.
     ///
     /// Returns whether the site can be left alone; `None` if a step waits for the operator.
     pub(super) async fn take_all(
         &self,
-        servers: &[String],
+        deployment: Deployment<'_>,
         reached: Option<Stage>,
         open: impl Fn() -> Result<Session, Failure>,
     ) -> Result<Option<bool>, Failure> {
         match self.goal {
             Goal::Protect { .. } => {
                 if reached.is_none() {
-                    self.deploy(servers, Stage::Mesh).await?;
+                    self.deploy(deployment, Stage::Mesh).await?;
                 }
                 let session = open()?;
                 self.protect(&session, self.start(&session).await?).await
             }
             Goal::Replace => {
-                self.deploy(servers, Stage::Whole).await?;
+                self.deploy(deployment, Stage::Whole).await?;
                 let session = open()?;
                 self.fill_standby(&session, self.start(&session).await?).await.map(Some)
             }
@@ -118,7 +136,7 @@ impl Steps<'_> {
         Ok(Start { reached, is_standby_new })
     }
 
-    async fn deploy(&self, servers: &[String], stage: Stage) -> Result<(), Failure> {
+    async fn deploy(&self, deployment: Deployment<'_>, stage: Stage) -> Result<(), Failure> {
         Step::Install.announce(self.goal);
         for server in
             [self.first, self.standby].into_iter().filter(|server| stage == Stage::Mesh || !server.runs_stead)
@@ -139,12 +157,12 @@ impl Steps<'_> {
                 .await
                 .map_err(failed)?;
         }
-        let interim = (stage == Stage::Mesh).then(|| self.interim_file(stage)).transpose()?;
-        let (own, servers) = (self.path.to_string_lossy(), servers.iter().map(String::as_str));
-        let site = interim.as_ref().map_or(&*own, InterimFile::path);
-        let words = Vec::from_iter(["deploy"].into_iter().chain(servers).chain(["--site", site, "--yes"]));
-        // The standby lacks the application, which is something left to do.
-        self.runner.stead(&words, &[Exit::Degraded]).await.map(drop)
+        let interim = if stage == Stage::Mesh { Some(self.interim_file(stage)?) } else { None };
+        let site = interim.as_ref().map_or(self.path, InterimFile::path);
+        let args = DeployArgs { site: Some(site.into()), ..deployment.args };
+        // What it leaves to do is no failure: the standby lacks the application.
+        self.runner.quietly("deploy", deploy::deploy(&args, deployment.global, deployment.output)).await?;
+        Ok(())
     }
 
     async fn protect(&self, session: &Session, start: Start) -> Result<Option<bool>, Failure> {
@@ -162,15 +180,15 @@ impl Steps<'_> {
             self.copy_databases(session, start).await?;
             if let Some(lines) = self.settings_to_change(reached) {
                 note(&lines);
-                self.apply(Stage::Relay, reached).await?;
+                self.apply(session, Stage::Relay, reached).await?;
                 return Ok(None);
             }
         }
         self.prove_backups(session).await?;
         Step::Publish.announce(self.goal);
         if reached < Stage::Whole {
-            self.sync(start).await?;
-            self.runner.stead(&["apply", &self.path.to_string_lossy(), "--yes"], &[]).await?;
+            self.sync(session, start).await?;
+            self.apply_file(session, self.path, FailingChecks::Refuse).await?;
         }
         self.drill(session).await.map(Some)
     }
@@ -179,9 +197,9 @@ impl Steps<'_> {
     async fn apply_edits(&self, session: &Session, reached: Stage) -> Result<bool, Failure> {
         let answers = session.ask().await;
         let (state, shown) = (settled_state(&Agreement::of(&answers))?, self.path.to_string_lossy());
-        let interim = (reached < Stage::Whole).then(|| self.interim_file(reached)).transpose()?;
-        let path = interim.as_ref().map_or(&*shown, InterimFile::path);
-        if !would_change(state, &SiteFile::load(Path::new(path)).map_err(Failure::Problems)?)? {
+        let interim = if reached < Stage::Whole { Some(self.interim_file(reached)?) } else { None };
+        let path = interim.as_ref().map_or(self.path, InterimFile::path);
+        if !would_change(state, &SiteFile::load(path).map_err(Failure::Problems)?)? {
             return Ok(false);
         }
         let applied =
@@ -193,12 +211,10 @@ impl Steps<'_> {
                  `stead apply {shown}`. {AGAIN}"
             )));
         }
-        let mut words = vec!["apply", path, "--yes"];
         // In these stages, no check can move the site.
-        if matches!(reached, Stage::Copies | Stage::Databases) {
-            words.push("--allow-failing-checks");
-        }
-        self.runner.stead(&words, &[]).await.map(|_| true)
+        let is_harmless = matches!(reached, Stage::Copies | Stage::Databases);
+        self.apply_file(session, path, if is_harmless { FailingChecks::Allow } else { FailingChecks::Refuse }).await?;
+        Ok(true)
     }
 
     /// Gives a new standby what the first one got.
@@ -223,11 +239,19 @@ impl Steps<'_> {
         })
         .await?;
         Step::Drill.announce(self.goal);
-        self.runner.stead(&["drill", ENDPOINT], &[]).await?;
+        let args = DrillArgs::of(name(ENDPOINT)?);
+        let drilled = async {
+            let result = drill::run(session, &args).await?;
+            success_of(&result)?;
+            Ok(result)
+        };
+        note(self.runner.run("drill", drilled).await?.text(Paint::Plain).trim_end());
         // The holder repeats its checks of the pages.
         wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         Step::Away.announce(self.goal);
-        Ok(self.runner.stead(&["away", "3w"], &[Exit::Degraded]).await? == Exit::Ok)
+        let answer = self.runner.run("away", away::check(session, &AwayArgs::asking_about("3w")?)).await?;
+        note(answer.text(Paint::Plain).trim_end());
+        Ok(answer.ready)
     }
 
     async fn copy_release_and_files(&self, session: &Session, start: Start) -> Result<(), Failure> {
@@ -251,7 +275,7 @@ impl Steps<'_> {
             let volumes = shared.into_iter().filter(|path| is_within(path, &self.first.survey.docker_root));
             application::mark_as_used(&standby.host, &Vec::from_iter(volumes)).await.map_err(failed)?;
         }
-        self.apply(Stage::Copies, reached).await?;
+        self.apply(session, Stage::Copies, reached).await?;
         self.copy_files(session, start).await?;
         if self.goal == Goal::Replace {
             return self.run_reload().await;
@@ -278,12 +302,9 @@ impl Steps<'_> {
     }
 
     /// The default settings of a new standby's packages are newer than the site's, and only a named direction overwrites them.
-    async fn sync(&self, start: Start) -> Result<(), Failure> {
-        let mut words = vec!["sync", "--yes"];
-        if start.is_standby_new {
-            words.extend(["--from", self.first.name.as_str()]);
-        }
-        self.runner.stead(&words, &[]).await.map(drop)
+    async fn sync(&self, session: &Session, start: Start) -> Result<(), Failure> {
+        let args = SyncArgs::confirmed(start.is_standby_new.then(|| self.first.name.clone()));
+        self.runner.expect_success("sync", release::command::run(session, &args)).await
     }
 
     /// The sync gives each directory its owner. The mesh's site tells which there are so far.
@@ -296,7 +317,7 @@ impl Steps<'_> {
             })
         };
         wait(session, SOON, "the first server passes its checks", is_served).await?;
-        self.sync(start).await?;
+        self.sync(session, start).await?;
         let has_files = |mesh: &Agreement<'_>| {
             let seen = |name| report_of(mesh, self.standby)?.files.get(name);
             let mut names = mesh.state().into_iter().flat_map(|state| state.site.files.keys());
@@ -367,7 +388,7 @@ impl Steps<'_> {
     /// The application keeps its direct way to a database until the relay is there.
     async fn adopt_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
         Step::AdoptDatabases.announce(self.goal);
-        self.apply(Stage::Databases, reached).await?;
+        self.apply(session, Stage::Databases, reached).await?;
         let up = async |services: for<'m> fn(&Managed<'m>) -> Vec<&'m str>| {
             let projects = self.projects();
             let named = projects
@@ -405,7 +426,7 @@ impl Steps<'_> {
     async fn copy_databases(&self, session: &Session, start: Start) -> Result<(), Failure> {
         Step::CopyDatabases.announce(self.goal);
         let reached = start.reached;
-        self.apply(Stage::Standby, reached).await?;
+        self.apply(session, Stage::Standby, reached).await?;
         if reached < Stage::Whole
             && self.site().files.values().any(|spec| self.site().redis_of(spec).is_some())
         {
@@ -422,9 +443,8 @@ impl Steps<'_> {
         {
             // Its package has made an empty database there.
             if !has_copy(&Agreement::of(&session.ask().await), name) {
-                self.runner
-                    .stead(&["database", "replace", name.as_str(), "--on", self.standby.name.as_str()], &[])
-                    .await?;
+                let copy = CopyArgs { database: name.clone(), on: self.standby.name.clone() };
+                self.runner.expect_success("database replace", database::command::replace(session, &copy)).await?;
             }
         }
         let are_copied = |mesh: &Agreement<'_>| self.site().databases.keys().all(|name| has_copy(mesh, name));
@@ -447,7 +467,8 @@ impl Steps<'_> {
         wait(session, COPIED_WITHIN, "the backups are proven", have_ended).await?;
         for name in names() {
             if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
-                self.runner.stead(&["backup", "run", name.as_str(), "--prove"], &[]).await?;
+                let args = RunArgs { backup: name.clone(), prove: true };
+                self.runner.expect_success("backup run", backup::command::run::run(session, &args)).await?;
             }
         }
         Ok(())
@@ -479,22 +500,29 @@ impl Steps<'_> {
     }
 
     async fn drain(&self, session: &Session, is_wanted: bool) -> Result<(), Failure> {
-        let (answers, name) = (session.ask().await, self.standby.name.as_str());
-        let standing =
-            Agreement::of(&answers).state().and_then(|state| Some(state.member_named(name)?.standing));
-        if (standing == Some(Standing::Drained)) != is_wanted {
-            self.runner.stead(&[if is_wanted { "drain" } else { "undrain" }, name], &[]).await?;
+        let (answers, name) = (session.ask().await, &self.standby.name);
+        let member = Agreement::of(&answers).state().and_then(|state| state.member_named(name.as_str()));
+        let is_drained = member.is_some_and(|member| member.standing == Standing::Drained);
+        if is_wanted && !is_drained {
+            self.runner.expect_success("drain", drain::drain(session, &DrainArgs::of(name.clone()))).await?;
+        } else if is_drained && !is_wanted {
+            self.runner.expect_success("undrain", drain::undrain(session, name)).await?;
         }
         Ok(())
     }
 
-    async fn apply(&self, stage: Stage, reached: Stage) -> Result<(), Failure> {
+    async fn apply(&self, session: &Session, stage: Stage, reached: Stage) -> Result<(), Failure> {
         if reached < stage {
             // The standby is not meant to pass the checks yet.
-            self.runner
-                .stead(&["apply", self.interim_file(stage)?.path(), "--yes", "--allow-failing-checks"], &[])
-                .await?;
+            self.apply_file(session, self.interim_file(stage)?.path(), FailingChecks::Allow).await?;
         }
+        Ok(())
+    }
+
+    async fn apply_file(&self, session: &Session, path: &Path, failing: FailingChecks) -> Result<(), Failure> {
+        let file = SiteFile::load(path).map_err(Failure::Problems)?;
+        let args = ApplyArgs::confirmed(path.into(), self.ssh.into(), failing);
+        self.runner.quietly("apply", apply::apply(session, &args, &file)).await?;
         Ok(())
     }
 
@@ -503,7 +531,7 @@ impl Steps<'_> {
         let path = self.path.with_added_extension("interim");
         let written = crate::file::replace(&path, stage.text(self.site()).as_bytes());
         written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
-        Ok(InterimFile(path.to_string_lossy().into()))
+        Ok(InterimFile(path))
     }
 
     /// The directories that the agent must write to, and that its sandbox would not let it.
@@ -538,10 +566,10 @@ impl Steps<'_> {
 }
 
 /// It is deleted when it is dropped.
-struct InterimFile(String);
+struct InterimFile(PathBuf);
 
 impl InterimFile {
-    fn path(&self) -> &str {
+    fn path(&self) -> &Path {
         &self.0
     }
 }
@@ -552,13 +580,17 @@ impl Drop for InterimFile {
     }
 }
 
+/// One of the names that this command chooses itself.
+pub(super) fn name(text: &str) -> Result<Name, Failure> {
+    text.parse().map_err(|error| Failure::Usage(format!("{text}: {error}")))
+}
+
 fn report_of<'a>(mesh: &'a Agreement<'_>, server: &Server) -> Option<&'a Report> {
     mesh.recent_report_of(mesh.state()?.member_named(server.name.as_str())?.id)
 }
 
 fn is_healthy(mesh: &Agreement<'_>) -> bool {
-    let shown = view::mesh(mesh);
-    shown.health == crate::json::Health::Ok && view::advice::problems(&shown, mesh).1.is_empty()
+    view::mesh(mesh).health == crate::json::Health::Ok
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]

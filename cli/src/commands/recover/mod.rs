@@ -45,7 +45,7 @@ Examples:
   stead recover --yes --json")]
 pub(super) struct RecoverArgs {
     /// Show what is left and what would be lost, and change nothing
-    #[arg(long, conflicts_with = "yes")]
+    #[arg(long, visible_alias = "dry-run", conflicts_with = "yes")]
     check: bool,
     /// Do not ask for confirmation: the lost servers are switched off permanently
     #[arg(long)]

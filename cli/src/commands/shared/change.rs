@@ -6,7 +6,7 @@ use crate::exit::{Exit, Failure};
 use crate::json::Done;
 use crate::submit::{Committed, SubmitError};
 use crate::words::now_unix_ms;
-use crate::{progress, render};
+use crate::progress;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 use stead_proto::command::Outcome;
@@ -101,8 +101,7 @@ pub(crate) fn failure(error: SubmitError) -> Failure {
 }
 
 pub(crate) fn finish(session: &Session, done: &Done) -> Result<Exit, Failure> {
-    session.output.document(done, render::done)?;
-    Ok(if done.carried_out == Some(false) { Exit::Degraded } else { Exit::Ok })
+    session.output.finish(done)
 }
 
 /// [`until_within`] with the timeout for changes.

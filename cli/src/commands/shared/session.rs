@@ -105,6 +105,20 @@ impl Session {
         Self { ask_within: ASK_PATIENTLY_WITHIN, ..self }
     }
 
+    /// For a command that is a step of another. `--timeout` has another meaning for each.
+    pub(crate) fn for_step(&self) -> Self {
+        Self {
+            access: self.access.clone(),
+            output: self.output,
+            context_file: self.context_file.clone(),
+            timeout: None,
+            ask_within: self.ask_within,
+            under_way: AtomicBool::new(false),
+            changed: AtomicBool::new(false),
+            handles_signals: AtomicBool::new(false),
+        }
+    }
+
     /// Loads the context without reading the operator's key.
     pub(crate) fn context(global: &Global) -> Result<Context, Failure> {
         match places(global).find().map_err(Failure::Usage)? {
@@ -279,13 +293,28 @@ async fn ctrl_c(session: &Session) {
 /// SIGINT, SIGTERM and SIGHUP, for commands that must clean up before they exit.
 pub(crate) struct Interruption([Signal; 3]);
 
+/// Whether an [`Interruption`] exists.
+static IS_CATCHING: AtomicBool = AtomicBool::new(false);
+
+impl Drop for Interruption {
+    fn drop(&mut self) {
+        IS_CATCHING.store(false, Ordering::Relaxed);
+    }
+}
+
 impl Interruption {
+    /// Whether a command that runs now would clean up after a signal, and must not be dropped.
+    pub(crate) fn is_expected() -> bool {
+        IS_CATCHING.load(Ordering::Relaxed)
+    }
+
     /// After this call the signals no longer terminate the process.
     pub(crate) fn catch_signals(session: &Session) -> Result<Self, Failure> {
         let of =
             |kind| signal(kind).map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")));
         let signals = [of(SignalKind::interrupt())?, of(SignalKind::terminate())?, of(SignalKind::hangup())?];
         session.handles_signals.store(true, Ordering::Relaxed);
+        IS_CATCHING.store(true, Ordering::Relaxed);
         Ok(Self(signals))
     }
 

@@ -56,7 +56,7 @@ pub(super) struct UnprotectArgs {
     #[arg(long, value_name = "SERVER")]
     keep: Option<Name>,
     /// Show what would happen, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     check: bool,
     /// The ssh command
     #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]

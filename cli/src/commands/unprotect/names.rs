@@ -3,7 +3,7 @@
 use super::{MOVED_WITHIN, plan};
 use crate::agreement::Agreement;
 use crate::commands::shared::session::Session;
-use crate::{progress, view};
+use crate::progress;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub(super) async fn wait(session: &Session, state: &State, kept: &Member) -> Res
     };
     let (own, answers) = (addresses(kept), session.ask().await);
     let others = &BTreeSet::from_iter(state.members.values().flat_map(addresses)) - &own;
-    let (is_unpublished, mut ttl_s) = (view::unfinished::is_being_protected(state), 0);
+    let (is_unpublished, mut ttl_s) = (crate::stored_text::setup::is_being_protected(state), 0);
     for (endpoint, spec) in &state.site.endpoints {
         let agreement = Agreement::of(&answers);
         let is_routed =

@@ -99,7 +99,7 @@ fn progress<'r>(report: &'r Report, endpoint: &Name) -> Option<&'r Progress> {
 /// stead has not taken over yet need not work with it.
 pub(super) fn has_kept_everything(agreement: &Agreement<'_>, state: &State, kept: &Member) -> bool {
     let Some(report) = agreement.recent_report_of(kept.id) else { return false };
-    view::unfinished::is_being_protected(state)
+    crate::stored_text::setup::is_being_protected(state)
         && state.site.endpoints.keys().all(|name| agreement.holding(name).holder == Some(kept.id))
         && state.databases.iter().all(|(_, record)| record.primary == kept.id)
         && report.files.values().all(|seen| !seen.is_held && seen.waiting == 0)
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::sample;
     use crate::site_file::SiteFile;
-    use crate::view::unfinished::PROTECT_SITE;
+    use crate::stored_text::setup::PROTECT_SITE;
     use stead_proto::id::NodeId;
 
     /// Who can be kept while the agents have not yet seen the site's data.

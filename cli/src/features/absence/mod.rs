@@ -1,3 +1,3 @@
 //! What `stead away` finds on the servers themselves.
 
-pub(crate) mod away;
+pub(crate) mod findings;

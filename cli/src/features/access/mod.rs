@@ -1,3 +1,3 @@
 //! Access checks: open ports that the site does not name.
 
-pub(crate) mod away;
+pub(crate) mod findings;

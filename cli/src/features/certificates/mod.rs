@@ -1,6 +1,6 @@
 //! TLS certificates.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

@@ -1,5 +1,6 @@
 //! `stead database`: the two decisions about a database that only an operator may make.
 
+use crate::json::Done;
 use super::json::{Database, DatabaseState};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, finish, order, until};
@@ -53,33 +54,40 @@ Examples:
 #[derive(Debug, Args)]
 pub(crate) struct CopyArgs {
     /// The database's name in site.toml
-    database: Name,
+    pub(crate) database: Name,
     /// The server
     #[arg(long, value_name = "SERVER")]
-    on: Name,
+    pub(crate) on: Name,
 }
 
 pub(crate) async fn run(session: &Session, command: &DatabaseCommand) -> Result<Exit, Failure> {
-    session.submitter()?;
-    let (DatabaseCommand::Replace { copy, .. } | DatabaseCommand::Promote { copy, .. }) = command;
-    let (database, on) = (copy.database.clone(), &copy.on);
-    let answers = session.ask().await;
-    let (node, shown) = copy.find(&Agreement::of(&answers))?;
-    let DatabaseCommand::Promote { accept_loss, .. } = command else {
-        if shown.primary.as_deref() == Some(on.as_str()) {
-            return Err(Failure::Failed(format!(
-                "{on} is the primary of {database}, so its data cannot be replaced"
-            )));
-        }
-        let text =
-            format!("{on} may replace its data with a copy of {database}; `stead status` shows the progress");
-        return finish(session, &order(session, Act::ReplaceCopy { database, node }, &answers, text).await?);
+    let done = match command {
+        DatabaseCommand::Replace { copy, .. } => replace(session, copy).await?,
+        DatabaseCommand::Promote { copy, accept_loss } => promote(session, copy, *accept_loss).await?,
     };
+    finish(session, &done)
+}
+
+pub(crate) async fn replace(session: &Session, copy: &CopyArgs) -> Result<Done, Failure> {
+    session.submitter()?;
+    let (database, on, answers) = (copy.database.clone(), &copy.on, session.ask().await);
+    let (node, shown) = copy.find(&Agreement::of(&answers))?;
+    if shown.primary.as_deref() == Some(on.as_str()) {
+        return Err(Failure::Failed(format!("{on} is the primary of {database}, so its data cannot be replaced")));
+    }
+    let text = format!("{on} may replace its data with a copy of {database}; `stead status` shows the progress");
+    order(session, Act::ReplaceCopy { database, node }, &answers, text).await
+}
+
+async fn promote(session: &Session, copy: &CopyArgs, accept_loss: bool) -> Result<Done, Failure> {
+    session.submitter()?;
+    let (database, on, answers) = (copy.database.clone(), &copy.on, session.ask().await);
+    let (node, shown) = copy.find(&Agreement::of(&answers))?;
     let question = loss(&shown, on.as_str()).map_err(Failure::Failed)?;
-    if !*accept_loss && !std::io::stdin().is_terminal() {
+    if !accept_loss && !std::io::stdin().is_terminal() {
         return Err(Failure::Usage(format!("{question} To go on, add --accept-loss")));
     }
-    confirm(&question, *accept_loss).await?;
+    confirm(&question, accept_loss).await?;
     let text = format!("{on} is the primary of {database}");
     let mut done = order(session, Act::ForcePrimary { database, node }, &answers, text).await?;
     let serves = |agreement: &Agreement<'_>| {
@@ -87,7 +95,7 @@ pub(crate) async fn run(session: &Session, command: &DatabaseCommand) -> Result<
             .is_ok_and(|(_, now)| now.primary.as_deref() == Some(on.as_str()) && now.state != DatabaseState::Down)
     };
     done.carried_out = Some(until(session, &format!("waiting until {on} serves the database"), serves).await);
-    finish(session, &done)
+    Ok(done)
 }
 
 impl CopyArgs {

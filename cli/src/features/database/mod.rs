@@ -1,6 +1,7 @@
 //! PostgreSQL, MariaDB and MySQL databases.
 
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

@@ -2,7 +2,7 @@
 
 use super::json::{Database, DatabaseServer, DatabaseState};
 use crate::agreement::Agreement;
-use crate::words::terminal_safe;
+use crate::json::Finding;
 use stead_proto::features::database::spec::{DatabaseSpec, Engine};
 use stead_proto::features::database::{DatabaseSeen, Problem, Record, Stage};
 use stead_proto::id::{Name, NodeId};
@@ -46,40 +46,17 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
     });
     let has_copy = servers.iter().any(|server| server.synchronous);
     let is_unsafe = |seen: &DatabaseSeen| matches!(seen.problem, Some(Problem::Setting(_)));
-    let (word, problem) = match &primary {
-        None => {
-            (DatabaseState::Pending, Some(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")))
-        }
-        // The primary's own problem says why.
-        Some(_)
-            if serves
-                && has_copy
-                && record.and_then(|record| recent(record.primary)).is_some_and(is_unsafe) =>
-        {
-            (DatabaseState::Unprotected, None)
-        }
-        Some(_) if serves && has_copy => (DatabaseState::Protected, None),
-        Some(node) if serves => (
-DatabaseState::Unprotected,
-            Some(format!(
-                "Database {name} has no synchronous copy now. If {node} fails, it is down until {node} is back."
-            )),
-        ),
-        Some(node) => (
-            DatabaseState::Down,
-            Some(format!(
-                "Database {name} is down, because {node} does not serve it. If no copy takes over within seconds, repair {node}, or run \
-             `stead database promote {name} --on SERVER --accept-loss`."
-            )),
-        ),
+    let has_unsafe_primary = record.and_then(|record| recent(record.primary)).is_some_and(is_unsafe);
+    let overall = if primary.is_none() {
+        DatabaseState::Pending
+    } else if !serves {
+        DatabaseState::Down
+    } else if has_copy && !has_unsafe_primary {
+        DatabaseState::Protected
+    } else {
+        DatabaseState::Unprotected
     };
-    let problems =
-        problem.into_iter().chain(state.trusted().flat_map(|node| problems(agreement, state, name, node)));
-    Database { name: name.to_string(), port, state: word, primary, servers, problems: problems.collect() }
-}
-
-fn problems(agreement: &Agreement<'_>, state: &State, name: &Name, node: NodeId) -> Vec<String> {
-    let all =
-        agreement.recent_report_of(node).map(|report| report.database_problems(name, &state.name_of(node)));
-    all.iter().flatten().map(|text| terminal_safe(text)).collect()
+    let mut database = Database { name: name.to_string(), port, state: overall, primary, servers, problems: Vec::new() };
+    database.problems = super::findings::of_one(agreement, state, &database).iter().map(Finding::line).collect();
+    database
 }

@@ -1,4 +1,4 @@
 //! Fencing of isolated servers.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod section;

@@ -8,6 +8,7 @@ use serde::Serialize;
 pub struct Files {
     /// Its name in site.toml.
     pub name: String,
+    pub kind: FilesKind,
     /// The node's name.
     pub node: String,
     pub state: FilesState,
@@ -26,6 +27,13 @@ pub struct Files {
 }
 
 word_enums! {
+    /// What a section copies.
+    pub enum FilesKind {
+        Directory = "directory",
+        Sqlite = "sqlite",
+        Redis = "redis",
+    }
+
     /// Whether a node has the files of the others.
     pub enum FilesState {
         Ok = "ok",

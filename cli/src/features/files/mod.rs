@@ -1,6 +1,7 @@
 //! Shared directories and SQLite databases.
 
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

@@ -1,8 +1,9 @@
 //! Each directory, on each server that shares it.
 
-use super::json::{Files, FilesState};
+use super::json::{Files, FilesKind, FilesState};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
+use stead_proto::features::files::spec;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::state::State;
 
@@ -19,6 +20,11 @@ fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Fil
     let has_all = seen.has_all(state.files_servers(name).len());
     Files {
         name: name.to_string(),
+        kind: match state.site.files.get(name).map(|spec| &spec.kind) {
+            Some(spec::FilesKind::Sqlite { .. }) => FilesKind::Sqlite,
+            Some(spec::FilesKind::Redis { .. }) => FilesKind::Redis,
+            Some(spec::FilesKind::Directory) | None => FilesKind::Directory,
+        },
         state: match (reported, &seen.problem) {
             (None, _) => FilesState::Unknown,
             (Some(_), Some(_)) => FilesState::Failing,

@@ -1,5 +1,6 @@
 //! Forwarding of visitors between servers.
 
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

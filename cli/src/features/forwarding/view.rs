@@ -2,7 +2,6 @@
 
 use super::json::Forwarder;
 use crate::agreement::{Agreement, node_name};
-use crate::words::list;
 use stead_proto::features::forwarding::{Activity, ForwarderSeen};
 use stead_proto::id::NodeId;
 
@@ -27,19 +26,4 @@ pub(crate) fn forwarders(agreement: &Agreement<'_>) -> Vec<Forwarder> {
         }
     };
     agreement.state().into_iter().flat_map(|state| state.trusted()).filter_map(fresh).map(forwarder).collect()
-}
-
-pub(crate) fn advice(forwarder: &Forwarder) -> Option<String> {
-    let Forwarder { node, port, problem, unreachable, .. } = forwarder;
-    const COST: &str = "After a move, some visitors wait for DNS.";
-    match problem {
-        Some(why) => {
-            Some(format!("The forwarder on {node} does not work: {why}. {COST} The agent keeps trying."))
-        }
-        None if unreachable.is_empty() => None,
-        None => Some(format!(
-            "{node} cannot forward visitors to {}. {COST} Open UDP port {port} between the servers.",
-            list(unreachable)
-        )),
-    }
 }

@@ -1,7 +1,6 @@
 //! What runs only on the holder.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 #[cfg(target_os = "linux")]
 pub(crate) mod command;
 pub(crate) mod section;
-pub(crate) mod view;

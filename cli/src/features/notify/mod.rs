@@ -1,6 +1,6 @@
 //! Notifications of incidents.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod command;
 pub(crate) mod json;
 pub(crate) mod section;

@@ -65,22 +65,6 @@ fn host(url: &str) -> &str {
     authority.rsplit_once('@').map_or(authority, |(_, host)| host)
 }
 
-/// One sentence for each outside monitor that does not get its pings.
-pub(crate) fn failing_pings(agreement: &Agreement<'_>) -> Vec<String> {
-    let Some(state) = agreement.state() else { return Vec::new() };
-    let mut failures = Vec::new();
-    for (node, seen) in
-        state.trusted().filter_map(|node| Some((node, agreement.status_of(node)?.own.upkeep.as_ref()?)))
-    {
-        let failed = seen.pings.iter().filter_map(|(name, why)| Some((name, why.as_ref()?)));
-        let node = state.name_of(node);
-        failures.extend(failed.map(|(name, why)| {
-            format!("{node} cannot send the ping of [notify.{name}]: {}.", terminal_safe(why))
-        }));
-    }
-    failures
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

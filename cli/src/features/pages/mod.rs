@@ -1,6 +1,6 @@
 //! The site's pages on each server.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod drill;
 pub(crate) mod json;
 pub(crate) mod section;

@@ -1,9 +1,8 @@
-//! The pages of a mesh and their problems, from the reports of its servers.
+//! The pages of a mesh, from the reports of its servers.
 
 use super::json::{Page, PageState};
 use crate::agreement::{Agreement, node_name};
-use crate::words::{list, terminal_safe};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::words::terminal_safe;
 use stead_proto::features::pages::fetch::Certificate;
 use stead_proto::features::pages::problem::Problem;
 use stead_proto::features::pages::{PageSeen, PagesSeen};
@@ -70,36 +69,6 @@ fn state_of(page: &PageSeen) -> PageState {
     }
 }
 
-/// The problems that have lasted, each with its remedy. Servers with the same problem share a line.
-pub(crate) fn problems(agreement: &Agreement<'_>) -> Vec<String> {
-    let all = on_servers(agreement);
-    let mut servers: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
-    for OnServer { endpoint, report, seen } in &all {
-        // The clock of a standby stands still while the holder fails too.
-        let of_holder =
-            all.iter().filter(|other| other.endpoint == *endpoint && other.report.holds(endpoint));
-        let lasting =
-            of_holder.flat_map(|holder| holder.seen.confirmed_problems()).chain(seen.confirmed_problems());
-        let urls: BTreeSet<&str> = lasting.map(|(page, _)| page.url.as_str()).collect();
-        for (page, problem) in seen.problems().filter(|(page, _)| urls.contains(page.url.as_str())) {
-            servers
-                .entry((describe(page, problem), problem.remedy()))
-                .or_default()
-                .push(node_name(agreement, report.from));
-        }
-    }
-    servers
-        .into_iter()
-        .map(|((what, remedy), servers)| format!("On {}, {what}. {remedy}.", list(&servers)))
-        .collect()
-}
-
 pub(crate) fn describe(page: &PageSeen, problem: &Problem) -> String {
     terminal_safe(&page.describe(problem))
-}
-
-/// Whether every server has fetched its pages often enough, and has no problem that is too new to count.
-pub(crate) fn are_decided(agreement: &Agreement<'_>) -> bool {
-    let is_decided = |it: &OnServer<'_>| it.seen.is_checked() && it.seen.problems().next().is_none();
-    !problems(agreement).is_empty() || on_servers(agreement).iter().all(is_decided)
 }

@@ -1,4 +1,4 @@
 //! Rebuilds of lost servers.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod section;

@@ -9,8 +9,9 @@ use crate::commands::shared::inspections;
 use crate::commands::shared::lookup::no_such_node;
 use crate::commands::shared::session::{Interruption, Session, settled_state};
 use crate::exit::{Exit, Failure};
-use crate::output::note;
+use crate::output::{Outcome, note, warn};
 use crate::progress;
+use crate::render::Paint;
 use crate::words::{list, terminal_safe};
 use clap::Args;
 use std::cell::RefCell;
@@ -48,14 +49,37 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "SERVER")]
     from: Option<Name>,
     /// Show the differences, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "check")]
     dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
 }
 
-pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Failure> {
+impl SyncArgs {
+    /// As with `--yes`.
+    pub(crate) const fn confirmed(from: Option<Name>) -> Self {
+        Self { from, dry_run: false, yes: true }
+    }
+}
+
+impl Outcome for Releases {
+    fn text(&self, _: Paint) -> String {
+        text::render(self)
+    }
+
+    fn exit(&self) -> Exit {
+        if self.has_failed {
+            Exit::Failed
+        } else if self.servers.iter().all(|server| server.state == ReleaseState::Same) {
+            Exit::Ok
+        } else {
+            Exit::Degraded
+        }
+    }
+}
+
+pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, Failure> {
     if !args.dry_run {
         session.submitter()?;
     }
@@ -67,8 +91,7 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Fail
     let before = view::releases(state, from, &comparisons, &BTreeMap::new());
     let source = comparisons.get(&from).filter(|source| source.is_same());
     let Some(source) = source.filter(|_| !args.dry_run && !is_done(&before)) else {
-        session.output.document(&before, text::render)?;
-        return Ok(if !args.dry_run && source.is_none() { Exit::Failed } else { exit(&before) });
+        return Ok(Releases { has_failed: !args.dry_run && source.is_none(), ..before });
     };
     check_source(&agreement, state, from, &before)?;
     check_all_known(&agreement, state, &before)?;
@@ -87,8 +110,8 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Exit, Fail
         .partition(|change| !change.grants_access && scope.is_written_by_sync(&change.name));
     if let Some(other) = others.first() {
         let (from, what) = (&before.from, terminal_safe(&other.name));
-        note(&format!(
-            "warning: on {from}, {what} {}. If that was not you, copy nothing from it: see `stead inspect {from}`",
+        warn(&format!(
+            "on {from}, {what} {}. If that was not you, copy nothing from it: see `stead inspect {from}`",
             other.kind
         ));
     }
@@ -218,20 +241,14 @@ fn question(
     sentences.join("\n")
 }
 
-/// Waits for the sync with this log index, and shows how the servers differ afterwards.
-async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Exit, Failure> {
+/// Waits for the sync with this log index, and returns how the servers differ afterwards.
+async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
     let step = RefCell::new(String::from("waiting for the servers"));
     let (answers, sync) =
         progress::during_steps(|| step.borrow().clone(), follow(session, index, &step)).await?;
     let agreement = Agreement::of(&answers);
     let state = settled_state(&agreement)?;
-    let after = view::releases(state, from, &compare(session, &answers, state, from).await, &sync.endings);
-    session.output.document(&after, text::render)?;
-    Ok(if sync.endings.values().any(|ending| matches!(ending, Ending::Failed(_))) {
-        Exit::Failed
-    } else {
-        exit(&after)
-    })
+    Ok(view::releases(state, from, &compare(session, &answers, state, from).await, &sync.endings))
 }
 
 async fn follow(
@@ -278,8 +295,4 @@ fn goes_on(why: &str) -> Failure {
 
 fn is_done(releases: &Releases) -> bool {
     releases.approved && releases.servers.iter().all(|server| server.state != ReleaseState::Differs)
-}
-
-fn exit(releases: &Releases) -> Exit {
-    if releases.servers.iter().all(|server| server.state == ReleaseState::Same) { Exit::Ok } else { Exit::Degraded }
 }

@@ -5,12 +5,15 @@ use serde::Serialize;
 
 /// `sync`: the release of each server, beside that of the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Releases {
+pub(crate) struct Releases {
     /// The source.
     pub(super) from: String,
     /// Whether a rebuilt server would get the source's release, whichever server it replaces.
     pub(super) approved: bool,
     pub(super) servers: Vec<Server>,
+    /// Whether the sync could not begin, or has failed on a server.
+    #[serde(skip)]
+    pub(super) has_failed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

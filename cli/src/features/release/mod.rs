@@ -1,6 +1,6 @@
 //! The site's release on each server.
 
-pub(crate) mod away;
+pub(crate) mod findings;
 pub(crate) mod command;
 #[cfg(target_os = "linux")]
 pub(crate) mod install;
@@ -8,7 +8,7 @@ mod json;
 mod newer;
 pub(crate) mod section;
 mod text;
-pub(crate) mod view;
+mod view;
 
 use crate::agreement::{Agreement, Answers};
 use crate::ask::ask_each;

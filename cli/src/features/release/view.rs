@@ -1,48 +1,11 @@
 //! What the comparisons of the servers say.
 
 use super::json::{Difference, ReleaseState, Releases, Server, SyncResult};
-use super::newer::{self, Loss};
-use crate::agreement::Agreement;
 use crate::words::{hex, terminal_safe};
 use std::collections::BTreeMap;
 use stead_proto::features::release::{Comparison, Ending};
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
-
-const SYNC: &str = "`stead sync` shows all differences, and copies if you agree.";
-
-/// The problems that have outlasted a deployment, or those that have not.
-pub(crate) fn problems(agreement: &Agreement<'_>, are_lasting: bool) -> Vec<String> {
-    let Some(state) = agreement.state() else { return Vec::new() };
-    let problem = |node| {
-        let seen = agreement
-            .recent_report_of(node)?
-            .release()
-            .filter(|seen| seen.needs_operator() == are_lasting)?;
-        let comparison = seen.comparison.as_ref()?;
-        let text = describe(state, node, comparison)?;
-        Some(if comparison.problem.is_some() {
-            text
-        } else {
-            format!("{text} {}", advice(state, node, comparison))
-        })
-    };
-    state.trusted().filter(|node| state.has_release(*node)).filter_map(problem).collect()
-}
-
-/// What to do about a difference.
-pub(super) fn advice(state: &State, node: NodeId, comparison: &Comparison) -> String {
-    match newer::loss(state, node, comparison) {
-        Loss::Newer => newer::choice(&state.name_of(node), &state.name_of(comparison.other)),
-        Loss::PerhapsNewer | Loss::NothingNewer => SYNC.into(),
-    }
-}
-
-/// A sentence, unless all is well.
-pub(super) fn describe(state: &State, node: NodeId, comparison: &Comparison) -> Option<String> {
-    let what = comparison.describe(&state.name_of(comparison.other))?;
-    Some(terminal_safe(&format!("{} {what}.", state.name_of(node))))
-}
 
 pub(super) fn releases(
     state: &State,
@@ -60,6 +23,7 @@ pub(super) fn releases(
         approved: both.is_some_and(|(approved, source)| approved.fingerprint == source.fingerprint)
             && state.servers_without_approved_release().is_empty(),
         servers: servers.map(server).collect(),
+        has_failed: endings.values().any(|ending| matches!(ending, Ending::Failed(_))),
     }
 }
 

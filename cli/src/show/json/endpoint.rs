@@ -61,3 +61,14 @@ pub struct Trouble {
     /// The error message.
     pub text: String,
 }
+
+/// What would happen if the holder of an endpoint were lost now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Takeover {
+    /// The endpoint's name.
+    pub endpoint: String,
+    /// The node that would serve it, with healthy services and pages, and with a primary for each database; `null` if none would.
+    pub by: Option<String>,
+    /// Whether the application is stopped there, so that its health is only assumed.
+    pub cold: bool,
+}

@@ -8,6 +8,7 @@
 
 mod cases;
 mod endpoint;
+mod finding;
 mod host;
 mod report;
 mod traffic;
@@ -16,12 +17,13 @@ mod word;
 pub use crate::features::backup::json::{Backup, BackupState, Snapshot};
 pub use crate::features::certificates::json::Certificate;
 pub use crate::features::database::json::{Database, DatabaseServer, DatabaseState};
-pub use crate::features::files::json::{Files, FilesState};
+pub use crate::features::files::json::{Files, FilesKind, FilesState};
 pub use crate::features::forwarding::json::Forwarder;
 pub use crate::features::notify::json::{Recipient, RecipientState};
 pub use crate::features::pages::json::{Page, PageState};
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
-pub use endpoint::{Endpoint, Routing, Trouble};
+pub use endpoint::{Endpoint, Routing, Takeover, Trouble};
+pub use finding::{Finding, FindingKind, Severity};
 pub use host::{FileChange, Host};
 pub use report::{
     NodeCondition, NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
@@ -121,7 +123,9 @@ pub struct Mesh {
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.
     pub recipients: Vec<Recipient>,
-    /// What is wrong and what to do about it, the most urgent first.
+    /// All that the servers' answers show, the most urgent first.
+    pub findings: Vec<Finding>,
+    /// Those that need attention now, as sentences with their remedies.
     pub advice: Vec<String>,
 }
 

@@ -4,11 +4,14 @@ use stead_proto::roster::Role;
 use super::paint::{Paint, tone};
 use super::table::Table;
 use crate::features::{backup, certificates, database, files, forwarding, pages};
-use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word, Liveness};
+use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word, Liveness, Finding, Severity};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
-pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
+pub(super) const NO_ENDPOINTS: &str = "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n";
+
+/// The health, and what else concerns the whole mesh.
+pub(super) fn headline(mesh: &Mesh, paint: Paint) -> String {
     let word = health_word(mesh.health);
     let mut text = format!("mesh {}", paint.word(tone(word), word));
     if mesh.voters > 0 {
@@ -35,6 +38,12 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
         let _ =
             writeln!(text, "{by} is away until {until}; run `stead away --end` before you work on a server");
     }
+    text
+}
+
+/// All tables.
+pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
+    let mut text = headline(mesh, paint);
     text.push('\n');
     text.push_str(&short_nodes(&mesh.nodes, paint));
     if !mesh.endpoints.is_empty() {
@@ -43,9 +52,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
         text.push_str(&pages::text::table(&mesh.pages, paint));
         text.push_str(&forwarding::text::table(&mesh.forwarders, paint));
     } else if mesh.cluster.is_some() {
-        text.push_str(
-            "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n",
-        );
+        text.push_str(NO_ENDPOINTS);
     }
     if !mesh.certificates.is_empty() {
         text.push('\n');
@@ -68,7 +75,15 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
         text.push_str(&incidents(&mesh.incidents, paint, now_unix_ms));
     }
     text.push_str(&advice(&mesh.advice));
+    text.push_str(&not_checked(mesh, Finding::line));
     text
+}
+
+/// A list after an empty line, or nothing.
+pub(super) fn not_checked(mesh: &Mesh, line: fn(&Finding) -> String) -> String {
+    let unchecked = mesh.findings.iter().filter(|finding| finding.severity == Severity::Unchecked);
+    let lines: Vec<String> = unchecked.map(line).collect();
+    if lines.is_empty() { String::new() } else { format!("\nNot checked:{}", advice(&lines)) }
 }
 
 /// A bullet list after an empty line, or nothing.

@@ -2,7 +2,6 @@
 //!
 //! **Invariant.** Pure: the same answers give the same view.
 
-pub(crate) mod advice;
 mod candidates;
 mod cases;
 mod endpoint;
@@ -11,10 +10,9 @@ mod incident;
 mod node;
 mod rates;
 mod service;
-pub(crate) mod tokens;
+mod takeovers;
 mod traffic;
 mod transport;
-pub(crate) mod unfinished;
 mod why;
 
 pub(crate) use candidates::unfit;
@@ -24,12 +22,14 @@ pub(crate) use host::{file_change, hosts};
 pub(crate) use incident::{incident, incidents};
 pub(crate) use node::node;
 pub(crate) use rates::{SAMPLES_MAX, Trace, Traces};
+pub(crate) use takeovers::takeovers;
 pub(crate) use traffic::syn;
 pub(crate) use why::why;
 
 use crate::agreement::{Agreement, node_name};
 use crate::features::{backup, certificates, database, files, forwarding, notify, pages};
-use crate::json::{Absence, Endpoint, Health, Mesh, Node, Service};
+use crate::findings::{self, Evidence};
+use crate::json::{Absence, Endpoint, Finding, FindingKind, Health, Mesh, Node, Service, Severity};
 
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
     let state = agreement.state();
@@ -66,10 +66,29 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         hosts: hosts(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| notify::view::recipients(agreement, state)).unwrap_or_default(),
+        findings: Vec::new(),
         advice: Vec::new(),
     };
-    (mesh.health, mesh.advice) = advice::mesh(&mesh, agreement);
+    mesh.findings = findings::all(agreement, &mesh, &Evidence::default());
+    mesh.advice = mesh.findings.iter().filter(|finding| needs_attention(finding)).map(Finding::line).collect();
+    if !agreement.quorum {
+        mesh.health = Health::NoQuorum;
+    } else if mesh.findings.iter().any(|finding| finding.severity.fails_status()) {
+        mesh.health = Health::Degraded;
+    }
     mesh
+}
+
+/// What degrades the mesh.
+pub(crate) fn faults(agreement: &Agreement<'_>) -> Vec<Finding> {
+    let mut findings = mesh(agreement).findings;
+    findings.retain(|finding| finding.severity.fails_status());
+    findings
+}
+
+/// What the kernel of a server lacks is left to `stead doctor`, and a server that is behind catches up in a moment.
+fn needs_attention(finding: &Finding) -> bool {
+    finding.severity <= Severity::Notice && !matches!(finding.kind, FindingKind::Fallback | FindingKind::Behind)
 }
 
 /// All nodes, by ID.

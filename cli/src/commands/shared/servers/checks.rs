@@ -23,6 +23,13 @@ use stead_proto::report::ServiceSeen;
 use stead_proto::service::Service;
 use stead_proto::site::Site;
 
+/// Whether a site may take effect although a health check fails where it is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailingChecks {
+    Refuse,
+    Allow,
+}
+
 /// The site as it runs now.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Present {

@@ -5,7 +5,7 @@
 //! context in the working directory must not be able to run a program.
 
 use crate::commands::shared::session::Session;
-use crate::output::note;
+use crate::output::warn;
 use crate::progress;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, IsTerminal as _};
@@ -45,7 +45,7 @@ pub(crate) fn record(context_file: &Path, destinations: impl Iterator<Item = (St
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     });
     if let Err(why) = written {
-        note(&format!("warning: {why}. `stead apply` may not reach the servers by ssh."));
+        warn(&format!("{why}. `stead apply` may not reach the servers by ssh."));
     }
 }
 

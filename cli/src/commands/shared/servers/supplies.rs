@@ -8,7 +8,7 @@ use super::secrets::{Secret, by_path};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::words::list;
 use crate::{progress, view};
 use futures_util::future::{join_all, try_join_all};
@@ -22,6 +22,8 @@ use stead_proto::id::Name;
 use stead_proto::site::Site;
 
 pub(crate) const NFT: &str = "nft";
+pub(crate) const RESTIC: &str = "restic";
+pub(crate) const SQLITE: &str = "sqlite3";
 /// An agent of release 0.10.0 looks for its token every 10 s.
 const TOKEN_USED_WITHIN: Duration = Duration::from_secs(15);
 
@@ -47,10 +49,10 @@ pub(crate) fn programs_needed_on(site: &Site, server: &Name) -> Vec<&'static str
     let backups = || site.backups.values().filter(|backup| backup.servers.contains(server));
     let shares_sqlite = site.files.iter().any(|(name, spec)| is_sqlite(name) && spec.on.contains(server));
     let mut programs = vec![NFT];
-    programs.extend(backups().next().map(|_| "restic"));
+    programs.extend(backups().next().map(|_| RESTIC));
     programs.extend(
         (shares_sqlite || backups().any(|backup| is_sqlite(&backup.of) && backup.proof.on.contains(server)))
-            .then_some("sqlite3"),
+            .then_some(SQLITE),
     );
     programs
 }
@@ -78,7 +80,7 @@ impl Supplies {
             Secret::new(path, site_file, names.into_iter().map(found).collect())
         };
         let secrets: Vec<Secret> = by_path(&needs).into_iter().map(secret).collect();
-        secrets.iter().filter_map(Secret::warning).for_each(|text| note(&format!("warning: {text}.")));
+        secrets.iter().filter_map(Secret::warning).for_each(|text| warn(&format!("{text}.")));
         Ok(Self { secrets, programs, to_restart: Vec::new() })
     }
 
@@ -198,7 +200,7 @@ impl Supplies {
                     note(&format!("{name}: installed {}", package_of(program)));
                     delivered.programs.push(program.clone());
                 }
-                Err(error) => note(&format!("warning: {error}")),
+                Err(error) => warn(&error.to_string()),
             }
         }
         for secret in &self.secrets {
@@ -208,7 +210,7 @@ impl Supplies {
                     note(&format!("{name}: copied {} to {}", local.display(), secret.path));
                     delivered.paths.push(secret.path.clone());
                 }
-                Err(error) => note(&format!("warning: {error}")),
+                Err(error) => warn(&error.to_string()),
             }
         }
         delivered

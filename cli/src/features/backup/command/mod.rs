@@ -3,7 +3,7 @@
 mod list;
 #[cfg(target_os = "linux")]
 mod restore;
-mod run;
+pub(crate) mod run;
 
 use crate::commands::shared::session::Session;
 use crate::exit::{Exit, Failure};
@@ -26,7 +26,7 @@ pub(crate) enum BackupCommand {
 pub(crate) async fn run(session: &Session, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
         BackupCommand::List(args) => list::run(session, args).await,
-        BackupCommand::Run(args) => run::run(session, args).await,
+        BackupCommand::Run(args) => session.output.finish(&run::run(session, args).await?),
         #[cfg(target_os = "linux")]
         BackupCommand::Restore(args) => restore::run(session, args).await,
     }

@@ -8,8 +8,12 @@ use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
 use crate::features::backup::json::Backup;
 use crate::features::backup::{text, view};
+use crate::json::Document;
+use crate::output::Outcome;
 use crate::progress;
+use crate::render::Paint;
 use clap::Args;
+use serde::Serialize;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use stead_proto::id::Name;
@@ -30,13 +34,42 @@ Examples:
   stead backup run main --prove")]
 pub(crate) struct RunArgs {
     /// The backup's name in site.toml
-    backup: Name,
+    pub(crate) backup: Name,
     /// Also restore it into a scratch server, as each night
     #[arg(long)]
-    prove: bool,
+    pub(crate) prove: bool,
 }
 
-pub(super) async fn run(session: &Session, args: &RunArgs) -> Result<Exit, Failure> {
+#[derive(Serialize)]
+pub(crate) struct Run {
+    #[serde(flatten)]
+    shown: Backups,
+    /// Whether each server has finished.
+    #[serde(skip)]
+    is_done: bool,
+}
+
+impl Document for Run {
+    const KIND: &'static str = Backups::KIND;
+}
+
+impl Outcome for Run {
+    fn text(&self, paint: Paint) -> String {
+        self.shown.render(paint)
+    }
+
+    fn exit(&self) -> Exit {
+        if !self.is_done {
+            Exit::Degraded
+        } else if self.shown.backups.iter().any(|backup| backup.problem.is_some()) {
+            Exit::Failed
+        } else {
+            Exit::Ok
+        }
+    }
+}
+
+pub(crate) async fn run(session: &Session, args: &RunArgs) -> Result<Run, Failure> {
     session.submitter()?;
     let (name, answers) = (&args.backup, session.ask().await);
     let agreement = Agreement::of(&answers);
@@ -54,12 +87,7 @@ pub(super) async fn run(session: &Session, args: &RunArgs) -> Result<Exit, Failu
         snapshots: backups.iter().filter(is_new).filter_map(|backup| backup.newest.clone()).collect(),
         backups,
     };
-    session.output.document(&shown, |shown| shown.render(session.output.paint))?;
-    Ok(match (is_done, shown.backups.iter().any(|backup| backup.problem.is_some())) {
-        (false, _) => Exit::Degraded,
-        (true, true) => Exit::Failed,
-        (true, false) => Exit::Ok,
-    })
+    Ok(Run { shown, is_done })
 }
 
 /// Waits until each server has carried out the request at `index`, and returns whether all have.

@@ -1,5 +1,6 @@
 //! `stead firewall suggest`.
 
+use crate::show::listeners::is_of_mesh;
 use crate::agreement::Agreement;
 use crate::commands::shared::inspections;
 use crate::commands::shared::session::{Session, state};
@@ -49,7 +50,7 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
     let mut inspections = inspections::of_all(session, &answers).await;
     inspections.retain(|id, _| !state.is_isolated(*id));
     for inspection in inspections.values_mut() {
-        inspection.listeners.retain(|listener| !inspections::is_of_mesh(state, listener));
+        inspection.listeners.retain(|listener| !is_of_mesh(state, listener));
     }
     for member in state
         .members

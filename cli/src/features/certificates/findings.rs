@@ -1,0 +1,74 @@
+//! Finds certificates that are missing, or would expire.
+
+use crate::findings::{Facts, PlannedAbsence};
+use crate::json::Severity::{Fault, Risk};
+use crate::json::{Finding, FindingKind as Kind};
+use crate::words::list;
+use stead_proto::features::absence::forecast::ServedCertificate;
+use stead_proto::features::certificates::spec::covers;
+use stead_proto::id::NodeId;
+
+pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for certificate in &facts.mesh.certificates {
+        if let Some(problem) = &certificate.problem {
+            let text = format!("{} {problem}", certificate.node);
+            found.push(Fault.finding(Kind::Certificate, text).about(&certificate.name).on(&certificate.node));
+        }
+    }
+    if let Some(absence) = facts.absence {
+        found.extend(not_renewed(facts, absence));
+        found.extend(failing_renewals(facts, absence));
+    }
+    found
+}
+
+fn not_renewed(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
+    let (mut expiring, mut found) = (Vec::new(), Vec::new());
+    for (node, forecast) in &absence.forecasts {
+        for served in &forecast.certificates {
+            if absence.is_too_soon(served.expires_unix_ms) && !is_steads_own(facts, *node, served) {
+                expiring.push((*node, (&served.host, served.expires_unix_ms)));
+            }
+        }
+    }
+    for ((host, at), servers) in facts.group(expiring) {
+        let text = format!(
+            "The certificate for {host} on {} {}, and stead does not renew it.",
+            list(&servers),
+            absence.expiry(at)
+        );
+        let remedy = "Renew it there, for example with `certbot renew --force-renewal`, or add [certificate.NAME] to site.toml.";
+        found.push(Risk.finding(Kind::Certificate, text).remedy(remedy).about(host).on_all(servers).due(at));
+    }
+    found
+}
+
+/// The application may present another one than stead has ordered.
+fn is_steads_own(facts: &Facts<'_>, node: NodeId, served: &ServedCertificate) -> bool {
+    let Some(status) = facts.agreement.status_of(node) else { return false };
+    status.own.certificates.iter().any(|seen| {
+        let Some(spec) = facts.state.site.certificates.get(&seen.name) else { return false };
+        seen.expires_unix_s == Some(served.expires_unix_ms / 1_000)
+            && spec.names.iter().any(|name| covers(name, &served.host))
+    })
+}
+
+fn failing_renewals(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (node, status) in facts.statuses() {
+        let node = facts.state.name_of(node);
+        // One with a `problem` is a fault already.
+        for seen in status.own.certificates.iter().filter(|seen| seen.problem().is_none()) {
+            let (name, at) = (seen.name.as_str(), seen.expires_unix_s.unwrap_or_default().saturating_mul(1_000));
+            if let Some(why) = &seen.error
+                && absence.is_too_soon(at)
+            {
+                let text = format!("The certificate {name} on {node} {}, and its renewal fails: {why}.", absence.expiry(at));
+                let remedy = format!("See `journalctl -u stead` on {node}.");
+                found.push(Risk.finding(Kind::Certificate, text).remedy(remedy).about(name).on(&node).due(at));
+            }
+        }
+    }
+    found
+}

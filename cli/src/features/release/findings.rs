@@ -1,0 +1,116 @@
+//! Finds servers with another release, and a release that a rebuilt server would not get.
+
+use super::newer::{self, Loss};
+use crate::findings::{APPLY, Facts, PlannedAbsence};
+use crate::json::Severity::{Fault, Notice, Risk, Unchecked};
+use crate::json::{Finding, FindingKind as Kind, Severity};
+use crate::words::list;
+use stead_proto::features::release::Comparison;
+use stead_proto::id::{Digest, NodeId};
+use stead_proto::state::State;
+
+pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let (state, mut found) = (facts.state, Vec::new());
+    let Some(reference) = state.release_reference() else {
+        let text = "Nothing compares the code and the configuration of the servers.";
+        if state.site.release.is_none() || facts.absence.is_some() {
+            found.push(Unchecked.finding(Kind::Release, text).remedy(format!("Add [release] {APPLY}.")));
+        }
+        return found;
+    };
+    for node in state.trusted().filter(|node| state.has_release(*node)) {
+        let reported = reported(facts, node);
+        let is_fault = reported.as_ref().is_some_and(|finding| finding.severity == Fault);
+        match facts.absence {
+            Some(absence) if !is_fault => found.extend(compared_now(facts, absence, node).or(reported)),
+            Some(_) | None => found.extend(reported),
+        }
+    }
+    if let Some(absence) = facts.absence
+        && state.site.rebuild.is_some()
+        && !found.iter().any(|finding| finding.severity.fails_away())
+    {
+        let present = absence.comparisons.get(&reference).map(|comparison| comparison.fingerprint);
+        found.extend(for_rebuild(state, present));
+    }
+    found
+}
+
+/// A difference is a fault once it has outlasted a deployment.
+fn reported(facts: &Facts<'_>, node: NodeId) -> Option<Finding> {
+    let seen = facts.agreement.recent_report_of(node)?.release()?;
+    let severity = if seen.needs_operator() { Fault } else { Notice };
+    difference(facts.state, node, seen.comparison.as_ref()?, severity)
+}
+
+/// Before an absence, a difference counts however new it is.
+fn compared_now(facts: &Facts<'_>, absence: &PlannedAbsence, node: NodeId) -> Option<Finding> {
+    if let Some(comparison) = absence.comparisons.get(&node) {
+        return difference(facts.state, node, comparison, Risk);
+    }
+    // A server that does not answer at all is a fault.
+    facts.agreement.status_of(node)?;
+    let name = facts.state.name_of(node);
+    let remedy = "Run `stead away` again in a minute, from a machine that reaches it.";
+    Some(Risk.finding(Kind::Release, format!("{name} has not compared its release.")).remedy(remedy).on(&name))
+}
+
+fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Severity) -> Option<Finding> {
+    let (name, other) = (state.name_of(node), state.name_of(comparison.other));
+    let what = comparison.describe(&other)?;
+    let remedy = if comparison.problem.is_some() {
+        "Then run `stead sync`.".into()
+    } else if newer::loss(state, node, comparison) == Loss::Newer {
+        newer::choice(&name, &other)
+    } else {
+        "`stead sync` shows all differences, and copies if you agree.".into()
+    };
+    Some(severity.finding(Kind::Release, format!("{name} {what}.")).remedy(remedy).on(&name))
+}
+
+/// `present` is the fingerprint of the release that all servers run.
+fn for_rebuild(state: &State, present: Option<Digest>) -> Option<Finding> {
+    let without =
+        Vec::from_iter(state.servers_without_approved_release().into_iter().map(|node| state.name_of(node)));
+    let text: String = match state.releases.approved {
+        None => "A rebuilt server would get no release.".into(),
+        Some(approved) if Some(approved.fingerprint) != present => {
+            "A rebuilt server would get another release.".into()
+        }
+        Some(_) if without.is_empty() => return None,
+        Some(_) => format!(
+            "The last sync has not stored the approved release on {}, so a rebuilt server may find no copy.",
+            list(&without)
+        ),
+    };
+    Some(Risk.finding(Kind::Release, text).remedy("Run `stead sync` to approve the present one."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::view::releases;
+    use super::*;
+    use crate::agreement::Agreement;
+    use stead_proto::features::release::listing::Blob;
+    use stead_proto::features::release::{Ending, SyncRecord};
+
+    #[test]
+    fn a_server_that_missed_the_sync_needs_another_one_although_its_release_is_the_same() {
+        let answers = crate::sample::healthy();
+        let mut state = Agreement::of(&answers).state().unwrap().clone();
+        state.site.release = Some(Box::default());
+        let (from, other, fingerprint) = (NodeId(1), NodeId(2), Digest::default());
+        let comparisons = [from, other].map(|node| (node, Comparison::default())).into();
+        let mut after = |endings| {
+            let sync = SyncRecord { index: 7, from, fingerprint, turn: None, endings };
+            (state.releases.approved, state.releases.sync) = (sync.stored(), Some(sync));
+            let finding = for_rebuild(&state, Some(fingerprint)).map(|finding| finding.text);
+            (releases(&state, from, &comparisons, &[].into()).approved, finding)
+        };
+        let stored = (from, Ending::Stored(Blob { digest: [7; 32], bytes: 7 }));
+        let text =
+            "The last sync has not stored the approved release on b, so a rebuilt server may find no copy.";
+        assert_eq!(after([stored.clone()].into()), (false, Some(text.into())));
+        assert_eq!(after([stored, (other, Ending::Same)].into()), (true, None));
+    }
+}

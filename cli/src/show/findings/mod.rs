@@ -1,0 +1,59 @@
+//! The one list of what is wrong. Each command filters it, by [`Severity`](crate::json::Severity) or by kind.
+//!
+//! **Invariant.** Pure. More evidence only adds findings, so whatever degrades `status` also fails `doctor` and `away`.
+
+mod endpoints;
+mod expiries;
+mod facts;
+pub(crate) mod fallbacks;
+mod floods;
+mod preparation;
+mod servers;
+mod setup;
+mod tokens;
+
+pub(crate) use facts::{APPLY, Evidence, Facts, PlannedAbsence, Until};
+pub(crate) use servers::after_isolation;
+
+use crate::agreement::Agreement;
+use crate::features::{
+    absence, access, backup, certificates, database, fence, files, firewall, forwarding, jobs, notify, pages,
+    rebuild, release,
+};
+use crate::json::{Finding, Mesh};
+
+const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 22] = [
+    endpoints::findings,
+    servers::findings,
+    floods::findings,
+    fallbacks::findings,
+    setup::findings,
+    preparation::findings,
+    expiries::findings,
+    tokens::findings,
+    absence::findings::findings,
+    access::findings::findings,
+    backup::findings::findings,
+    certificates::findings::findings,
+    database::findings::findings,
+    fence::findings::findings,
+    files::findings::findings,
+    firewall::findings::findings,
+    forwarding::findings::findings,
+    jobs::findings::findings,
+    notify::findings::findings,
+    pages::findings::findings,
+    rebuild::findings::findings,
+    release::findings::findings,
+];
+
+/// The most urgent first. Of `mesh`, only the tables are read.
+pub(crate) fn all(agreement: &Agreement<'_>, mesh: &Mesh, evidence: &Evidence) -> Vec<Finding> {
+    let Some(state) = agreement.state() else { return servers::without_any_answer(mesh) };
+    let facts =
+        Facts { agreement, state, mesh, inspections: &evidence.inspections, absence: evidence.absence.as_ref() };
+    let mut found: Vec<Finding> = SOURCES.iter().flat_map(|source| source(&facts)).collect();
+    found.sort_by_key(|finding| (finding.severity, finding.kind));
+    found.dedup();
+    found
+}
