@@ -61,15 +61,24 @@ mod tests {
 
     /// As releases up to 0.19.0 have stored them. Never edit one.
     const DRILLS: [(bool, &str); 9] = [
-        (true, "www moved from a to b in 41 ms, and back in 38 ms; visitors from this machine waited at most 52 ms."),
+        (
+            true,
+            "www moved from a to b in 41 ms, and back in 38 ms; visitors from this machine waited at most 52 ms.",
+        ),
         (
             true,
             "www moved from web1 to web2 in 38388 ms, and back in 31723 ms, until new visitors reached the server; database db \
              followed both times; visitors from this machine waited at most 38388 ms, or 38388 ms if their resolver kept the old address.",
         ),
-        (false, "the drill was interrupted; www returned to a within 40 ms; this machine cannot reach its address."),
+        (
+            false,
+            "the drill was interrupted; www returned to a within 40 ms; this machine cannot reach its address.",
+        ),
         (false, "b did not take www over in time; a serves it again; this machine cannot reach its address."),
-        (false, "www did not return to a: run `stead move www --to a`; this machine cannot reach its address."),
+        (
+            false,
+            "www did not return to a: run `stead move www --to a`; this machine cannot reach its address.",
+        ),
         (
             false,
             "www moved from a to b in 41 ms, and back in 38 ms; database db did not follow: see `stead status`; this machine cannot \

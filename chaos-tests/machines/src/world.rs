@@ -83,7 +83,7 @@ impl World {
     pub(crate) fn print_logs(&self) {
         for machine in &self.machines {
             let script = match machine.name {
-                LAPTOP => "stead status 2>&1 || true",
+                LAPTOP => "stead status --all 2>&1 || true",
                 _ => "journalctl --unit stead --lines 25 --no-pager --output cat",
             };
             let log = machine.shell().and_then(|shell| shell.run(script));

@@ -93,8 +93,10 @@ fn diagnose(agreement: &Agreement<'_>, evidence: &Evidence, only: Option<&str>) 
             // The remedy of that part says the same.
             findings.retain(|finding| finding.kind != FindingKind::LeaseGate || !finding.is_on(&node.name));
         }
-        let own = findings.iter().filter(|finding| finding.is_on(&node.name) && finding.severity.fails_doctor());
-        let wrong = own.filter(|finding| finding.kind != FindingKind::Fallback).map(|finding| finding.text.clone());
+        let own =
+            findings.iter().filter(|finding| finding.is_on(&node.name) && finding.severity.fails_doctor());
+        let wrong =
+            own.filter(|finding| finding.kind != FindingKind::Fallback).map(|finding| finding.text.clone());
         nodes.push(Checkup { node: node.name.clone(), opinion: node.opinion, parts, wrong: wrong.collect() });
     }
     if nodes.is_empty() {
@@ -110,7 +112,9 @@ fn diagnose(agreement: &Agreement<'_>, evidence: &Evidence, only: Option<&str>) 
 
 /// The table of parts follows, so their line can be short.
 fn line(finding: &Finding, only: Option<&str>) -> String {
-    let (FindingKind::Fallback, Some(parts), Some(remedy)) = (finding.kind, &finding.subject, &finding.remedy) else {
+    let (FindingKind::Fallback, Some(parts), Some(remedy)) =
+        (finding.kind, &finding.subject, &finding.remedy)
+    else {
         return finding.line();
     };
     let servers = only.map_or_else(|| finding.servers.join(", "), String::from);
@@ -239,10 +243,17 @@ mod tests {
             diagnose(&Agreement::of(&answers), &Evidence::default(), None).unwrap().todo
         };
         assert_eq!(todo(None, &[]), [""; 0]);
-        assert_eq!(todo(Some("nft is missing"), &[]), ["The forwarder on a does not work: nft is missing. After a move, some visitors wait for DNS. The agent keeps trying."]);
+        assert_eq!(
+            todo(Some("nft is missing"), &[]),
+            [
+                "The forwarder on a does not work: nft is missing. After a move, some visitors wait for DNS. The agent keeps trying."
+            ]
+        );
         assert_eq!(
             todo(None, &[NodeId(2)]),
-            ["a cannot forward visitors to b. After a move, some visitors wait for DNS. Open UDP port 7833 between the servers."]
+            [
+                "a cannot forward visitors to b. After a move, some visitors wait for DNS. Open UDP port 7833 between the servers."
+            ]
         );
     }
 

@@ -4,7 +4,6 @@
 //! back: also after a failed takeover, an interrupt or a closed terminal. If this machine dies, the incident
 //! shows the command to run.
 
-use crate::stored_text::drill::{DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
 use super::shared::change::{order, until_within};
 use super::shared::moves::{self, Move};
 use super::shared::session::{Interruption, Session, ms};
@@ -12,9 +11,10 @@ use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::features::{database, pages};
-use crate::json::{Document, Health, DatabaseState, Verdict};
+use crate::json::{DatabaseState, Document, Health, Verdict};
 use crate::output::{Outcome, note};
 use crate::render::Paint;
+use crate::stored_text::drill::{DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
 use crate::visits::OutageProbe;
 use crate::words::{now_unix_ms, span};
 use crate::{progress, view};
@@ -314,7 +314,9 @@ async fn are_protected_on(session: &Session, databases: &[String], primary: &str
     let are_there = |agreement: &Agreement<'_>| {
         let all = database::view::databases(agreement);
         let mut wanted = all.iter().filter(|database| databases.contains(&database.name));
-        wanted.all(|database| database.state == DatabaseState::Protected && database.primary.as_deref() == Some(primary))
+        wanted.all(|database| {
+            database.state == DatabaseState::Protected && database.primary.as_deref() == Some(primary)
+        })
     };
     let what = format!("waiting until {} is protected on {primary}", databases.join(", "));
     databases.is_empty() || until_within(session, PROTECTED_WITHIN, &what, are_there).await

@@ -29,10 +29,13 @@ const GROUPS: [(&str, &[&str]); 9] = [
 
 /// Show all commands, or the help of one
 #[derive(Debug, Args)]
-#[command(hide = true, after_long_help = "\
+#[command(
+    hide = true,
+    after_long_help = "\
 Examples:
   stead help all
-  stead help backup restore")]
+  stead help backup restore"
+)]
 pub(super) struct HelpArgs {
     /// `all`, or a command
     words: Vec<String>,
@@ -41,12 +44,19 @@ pub(super) struct HelpArgs {
 /// The command-line definition, with its help laid out.
 #[must_use]
 pub fn command() -> Command {
-    with_groups(&FRONT, "`stead help all` lists all commands. `stead COMMAND --help` shows options and examples.")
+    with_groups(
+        &FRONT,
+        "`stead help all` lists all commands. `stead COMMAND --help` shows options and examples.",
+    )
 }
 
 pub(super) fn run(args: &HelpArgs) -> Result<Exit, Failure> {
     let is_all = args.words == ["all"];
-    let mut shown = if is_all { with_groups(&GROUPS, "`stead COMMAND --help` shows options and examples.") } else { command() };
+    let mut shown = if is_all {
+        with_groups(&GROUPS, "`stead COMMAND --help` shows options and examples.")
+    } else {
+        command()
+    };
     shown.build();
     for word in args.words.iter().filter(|_| !is_all) {
         let unknown = || Failure::Usage(format!("there is no command {word}: `stead help all` lists all"));
@@ -114,7 +124,10 @@ mod tests {
     fn the_first_help_has_few_commands_and_names_the_way_to_the_others() {
         let help = command().render_help().to_string();
         let front: Vec<&str> = FRONT.iter().flat_map(|(_, names)| names.iter().copied()).collect();
-        assert!(front.len() <= 11 && front.iter().all(|name| help.contains(&format!("\n  {name} "))), "{help}");
+        assert!(
+            front.len() <= 11 && front.iter().all(|name| help.contains(&format!("\n  {name} "))),
+            "{help}"
+        );
         assert!(help.contains("`stead help all`") && !help.contains("readmit"), "{help}");
     }
 

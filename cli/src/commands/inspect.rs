@@ -1,7 +1,6 @@
 //! `stead inspect`: what a person needs to judge a server before rebuilding it.
 
 use super::shared::inspections::of_one;
-use crate::show::listeners::{OpenTo, open_to};
 use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
@@ -9,6 +8,7 @@ use crate::exit::{Exit, Failure};
 use crate::features::integrity::text::file_changes;
 use crate::json::{Document, FileChange};
 use crate::render::{Paint, Table};
+use crate::show::listeners::{OpenTo, open_to};
 use crate::view;
 use crate::words::{date, terminal_safe};
 use clap::Args;

@@ -178,9 +178,15 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Cases(_) => on_runtime(session()?, cases::run),
         Command::Doctor(args) => on_runtime(session()?, async |s| doctor::run(s, args).await),
         Command::Move(args) => on_runtime(session()?, async |s| move_endpoint::run(s, args).await),
-        Command::Drill(args) => on_runtime(session()?, async |s| s.output.finish(&drill::run(s, args).await?)),
-        Command::Drain(args) => on_runtime(session()?, async |s| s.output.finish(&drain::drain(s, args).await?)),
-        Command::Undrain(args) => on_runtime(session()?, async |s| s.output.finish(&drain::undrain(s, &args.node).await?)),
+        Command::Drill(args) => {
+            on_runtime(session()?, async |s| s.output.finish(&drill::run(s, args).await?))
+        }
+        Command::Drain(args) => {
+            on_runtime(session()?, async |s| s.output.finish(&drain::drain(s, args).await?))
+        }
+        Command::Undrain(args) => {
+            on_runtime(session()?, async |s| s.output.finish(&drain::undrain(s, &args.node).await?))
+        }
         Command::Admit(args) => on_runtime(session()?, async |s| admit::run(s, args, None).await),
         Command::Invite(args) => on_runtime(session()?, async |s| invite::run(s, args).await),
         Command::Join(args) => join::run(args, global, output),
@@ -196,7 +202,9 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::WhatIf(args) => on_runtime(session()?, async |s| what_if::run(s, args).await),
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
-        Command::Sync(args) => on_runtime(session()?, async |s| s.output.finish(&release::command::run(s, args).await?)),
+        Command::Sync(args) => {
+            on_runtime(session()?, async |s| s.output.finish(&release::command::run(s, args).await?))
+        }
         #[cfg(target_os = "linux")]
         Command::InstallRelease(args) => release::install::run(args),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
@@ -252,7 +260,9 @@ mod tests {
     #[test]
     fn check_and_dry_run_both_work_wherever_one_does() {
         fn visit(command: &clap::Command) -> usize {
-            let longs = command.get_arguments().flat_map(|arg| arg.get_long_and_visible_aliases().unwrap_or_default());
+            let longs = command
+                .get_arguments()
+                .flat_map(|arg| arg.get_long_and_visible_aliases().unwrap_or_default());
             let count = longs.filter(|long| ["check", "dry-run"].contains(long)).count();
             assert_ne!(count, 1, "{}", command.get_name());
             count / 2 + command.get_subcommands().map(visit).sum::<usize>()

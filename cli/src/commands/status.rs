@@ -46,7 +46,11 @@ pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Exit, Fa
     let status = Status { mesh: view::mesh(&agreement), takeovers: view::takeovers(&agreement) };
     let (paint, now_unix_ms) = (session.output.paint, now_unix_ms());
     session.output.document(&status, |Status { mesh, takeovers }| {
-        if args.all { render::status(mesh, paint, now_unix_ms) } else { render::overview(mesh, takeovers, paint, now_unix_ms) }
+        if args.all {
+            render::status(mesh, paint, now_unix_ms)
+        } else {
+            render::overview(mesh, takeovers, paint, now_unix_ms)
+        }
     })?;
     Ok(match status.mesh.health {
         Health::Ok => Exit::Ok,

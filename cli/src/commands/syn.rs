@@ -6,7 +6,7 @@
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Syn, Traffic, Alarm};
+use crate::json::{Alarm, Syn, Traffic};
 use crate::output::{Output, printable, text};
 use crate::render::{Paint, Table, bars, traffic_findings};
 use crate::view::{self, SAMPLES_MAX, Trace, Traces};

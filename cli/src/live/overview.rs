@@ -3,7 +3,7 @@
 use super::grid::{Cell, Grid, Row, faint, width, wrapped};
 use super::snapshot::Snapshot;
 use super::{Canvas, Item, Live};
-use crate::json::{Incident, Mesh, Node, Reach, Traffic, Liveness, Opinion};
+use crate::json::{Incident, Liveness, Mesh, Node, Opinion, Reach, Traffic};
 use crate::render::{Tone, bars, node_role, node_state};
 use crate::view::{SAMPLES_MAX, Trace};
 use crate::words::{ago, span};

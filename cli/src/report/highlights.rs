@@ -12,7 +12,7 @@ use stead_proto::state::State;
 
 const HIGHLIGHTS_MAX: usize = 5;
 
-/// Urgent matters come before others, and those that recur are one line.
+/// Lost servers and urgent matters come before others, and those that recur are one line.
 pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
     let mut by_matter: BTreeMap<&IncidentKind, Vec<&Incident>> = BTreeMap::new();
     for incident in during(state, period).filter(|found| found.matter.is_notified()) {
@@ -24,7 +24,7 @@ pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
         Vec::from_iter(by_matter.into_values().filter_map(|all| Some((*all.last()?, all.len()))));
     matters.sort_by_key(|(last, _)| {
         let changes_servers = matches!(last.matter, IncidentKind::NodeLost(_) | IncidentKind::Rebuild(_));
-        std::cmp::Reverse((last.closed_unix_ms.is_none(), last.matter.is_urgent(), changes_servers, last.id))
+        std::cmp::Reverse((last.closed_unix_ms.is_none(), changes_servers, last.matter.is_urgent(), last.id))
     });
     matters.truncate(HIGHLIGHTS_MAX);
     matters.sort_by_key(|(last, _)| last.id);
@@ -39,20 +39,15 @@ pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
     matters.into_iter().map(line).collect()
 }
 
-/// The times in which an endpoint had a server, and visitors still got errors.
-pub(super) fn impaired(report: &Report, period: Period) -> Vec<String> {
-    let kinds = [("error-page", "Visitors saw the error page"), ("database-down", "A database was down")];
-    let sentence = |(matter, what): (&str, &str)| {
-        let lasted = |shown: &crate::json::Incident| {
-            shown
-                .closed_unix_ms
-                .unwrap_or(period.until)
-                .saturating_sub(shown.opened_unix_ms.max(period.since))
-        };
-        let ms: u64 = report.incidents.iter().filter(|incident| incident.matter == matter).map(lasted).sum();
-        (ms > 0).then(|| format!("{what} for {}.", span(ms)))
-    };
-    kinds.into_iter().filter_map(sentence).collect()
+/// Visitors may get pages meanwhile, so the downtime need not have it.
+pub(super) fn impaired(report: &Report, period: Period) -> Option<String> {
+    let mut ms = 0;
+    for incident in report.incidents.iter().filter(|it| matches!(it.matter, IncidentKind::DatabaseDown(_))) {
+        let (begin, end) =
+            (incident.opened_unix_ms.max(period.since), incident.closed_unix_ms.unwrap_or(period.until));
+        ms += end.saturating_sub(begin);
+    }
+    (ms > 0).then(|| format!("A database was down for {}.", span(ms)))
 }
 
 pub(super) fn rebuilt(state: &State, period: Period) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Renders a report as Markdown that is also readable as plain text.
 
 use super::DOWNTIME_MEANS;
-use crate::json::{Host, Incident, IsolatedNode, NodeInterval, Report, ReportTimeline, NodeCondition};
+use crate::json::{Host, Incident, IsolatedNode, NodeCondition, NodeInterval, Report, ReportTimeline};
 use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
@@ -18,16 +18,9 @@ pub(crate) fn markdown(report: &Report) -> String {
         date(report.until_unix_ms),
         report.summary.join("\n")
     );
-    if !report.highlights.is_empty() {
-        text.push_str("\n## What happened\n\n");
-        text.extend(report.highlights.iter().map(|what| format!("- {}\n", line(what))));
-    }
-    if !report.to_do.is_empty() {
-        text.push_str("\n## To do\n\n");
-        for what in &report.to_do {
-            let _ = writeln!(text, "- {}", line(what));
-        }
-    }
+    text.push_str(&section("Outages, the longest first", &super::outages::longest_first(report)));
+    text.push_str(&section("What happened", &report.highlights));
+    text.push_str(&section("To do", &report.to_do));
     text.push_str("\n## Incidents\n");
     if report.incidents.is_empty() {
         text.push_str("\nNone.\n");
@@ -40,6 +33,15 @@ pub(crate) fn markdown(report: &Report) -> String {
     }
     text.push_str(&figures(report));
     text
+}
+
+/// A list with a heading, or nothing.
+fn section(heading: &str, items: &[String]) -> String {
+    if items.is_empty() {
+        return String::new();
+    }
+    let items: String = items.iter().map(|what| format!("- {}\n", line(what))).collect();
+    format!("\n## {heading}\n\n{items}")
 }
 
 fn incident(incident: &Incident) -> String {

@@ -8,6 +8,7 @@
 mod highlights;
 mod history;
 mod markdown;
+mod outages;
 mod page;
 mod plot;
 mod summary;

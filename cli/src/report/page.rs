@@ -1,8 +1,8 @@
 //! Renders a report as one printable HTML page, without scripts or external resources.
 
 use super::markdown::{SECURITY, ending, security, state_label};
+use super::outages::unserved_in;
 use super::plot::{self, COLOURS};
-use super::summary::unserved_in;
 use super::{DOWNTIME_MEANS, Period};
 use crate::json::{Health, Host, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
 use crate::words::{date, day, list, span, terminal_safe};
@@ -27,6 +27,7 @@ pub(crate) fn page(report: &Report) -> String {
         .collect();
     let body = [
         head(report, mood),
+        section("Outages, the longest first", "ul", &super::outages::longest_first(report)),
         section("What happened", "ul", &report.highlights),
         section("To do", "ol", &report.to_do),
         course(report, period),

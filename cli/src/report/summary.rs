@@ -1,9 +1,13 @@
 //! Builds a report from the agreed state and the nodes' histories. No I/O.
 
-use super::{Period, is_routine};
 use super::highlights::{highlights, impaired, leftovers, rebuilt};
+use super::outages::{outages, unserved_in};
+use super::{Period, is_routine};
 use crate::agreement::Agreement;
-use crate::json::{Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, EndpointState, NodeCondition, Opinion};
+use crate::json::{
+    EndpointState, Health, Incident, IsolatedNode, Mesh, Node, NodeCondition, Opinion, Report,
+    ReportTimeline, ReportedEndpoint, ReportedNode,
+};
 use crate::view;
 use crate::words::{date, list, span};
 use stead_proto::state::State;
@@ -35,7 +39,7 @@ pub(crate) fn account(
         holder: endpoint.holder.clone(),
         moves: moves(state, &endpoint.name, period),
         unserved_ms: (!course.stretches.is_empty()).then(|| unserved(&course, &endpoint.name)),
-        outages: outages(&course, &endpoint.name),
+        outages: outages(state, &course, &endpoint.name),
     });
     let mut report = Report {
         cluster: state.cluster.to_string(),
@@ -62,33 +66,8 @@ fn moves(state: &State, endpoint: &str, period: Period) -> usize {
     state.incidents.iter().filter(of_it).filter(|incident| incident.opened_unix_ms >= period.since).count()
 }
 
-/// How long the endpoint was not served in the interval, in milliseconds.
-pub(super) fn unserved_in(stretch: &crate::json::TimelineInterval, endpoint: &str) -> u64 {
-    stretch.unserved.iter().filter(|one| one.endpoint == endpoint).map(|one| one.ms).sum()
-}
-
 fn unserved(course: &ReportTimeline, endpoint: &str) -> u64 {
     course.stretches.iter().map(|stretch| unserved_in(stretch, endpoint)).sum()
-}
-
-/// Merges consecutive intervals into one outage. The history has only sums, so this may merge separate outages.
-fn outages(course: &ReportTimeline, endpoint: &str) -> Vec<Outage> {
-    let mut outages: Vec<Outage> = Vec::new();
-    for stretch in &course.stretches {
-        let unserved_ms = unserved_in(stretch, endpoint);
-        if unserved_ms == 0 {
-            continue;
-        }
-        let (from_unix_ms, to_unix_ms) = (stretch.from_unix_ms, stretch.from_unix_ms + course.span_ms);
-        match outages.last_mut().filter(|last| last.to_unix_ms == from_unix_ms) {
-            Some(last) => {
-                last.to_unix_ms = to_unix_ms;
-                last.unserved_ms += unserved_ms;
-            }
-            None => outages.push(Outage { from_unix_ms, to_unix_ms, unserved_ms }),
-        }
-    }
-    outages
 }
 
 fn reported(node: &Node, course: &ReportTimeline) -> ReportedNode {
@@ -164,7 +143,8 @@ fn now(report: &Report, mesh: &Mesh) -> String {
     if mesh.health == Health::NoQuorum {
         return "The mesh has no quorum: the site may still be served, but nothing can be changed.".into();
     }
-    let bad: Vec<&ReportedEndpoint> = report.endpoints.iter().filter(|one| one.state != EndpointState::Served).collect();
+    let bad: Vec<&ReportedEndpoint> =
+        report.endpoints.iter().filter(|one| one.state != EndpointState::Served).collect();
     match bad.as_slice() {
         [] if report.endpoints.is_empty() => "The mesh is running, but no endpoint is configured yet.".into(),
         [] => {

@@ -54,6 +54,15 @@ fn the_number_of_outages_is_given_as_a_lower_bound() {
 }
 
 #[test]
+fn the_longest_outage_comes_first_and_each_has_the_incident_of_its_time() {
+    // The sample's move is in interval 284.
+    let report = with_outages_in(&[41, 284, 285]);
+    let [longest, other] = &outages::longest_first(&report)[..] else { panic!("{report:?}") };
+    assert!(longest.starts_with("760 ms") && longest.contains("(incident 97)"), "{longest}");
+    assert!(other.starts_with("380 ms") && !other.contains("(incident"), "{other}");
+}
+
+#[test]
 fn the_json_of_a_report_keeps_its_shape() {
     let mut told = told();
     told.course.stretches.truncate(1);

@@ -1,7 +1,7 @@
 //! Prints a command's result as text or JSON, and its progress as notes.
 
 use crate::exit::{Exit, Failure};
-use crate::json::{Document, Failed, FileProblem, Done};
+use crate::json::{Document, Done, Failed, FileProblem};
 use crate::render::Paint;
 use clap::ValueEnum;
 use std::io::{self, ErrorKind, IsTerminal, Write};

@@ -80,10 +80,12 @@ belong_to_root() {
 # `stead protect` writes to certbot's directories as root, and orders certificates from the CA that they name.
 certificates_in() {
     belong_to_root "$1" "$1/renewal" "$1/live" || return 0
+    # shellcheck disable=SC2044 # The list is split only at line ends, which no name in it has.
     for file in $(find "$1/renewal" -maxdepth 1 -name '*.conf' ! -name '*[[:cntrl:]]*' -printf '%f\n'); do
         live=$1/live/${file%.conf}
         belong_to_root "$1/renewal/$file" "$live" || continue
         names=$(openssl x509 -noout -ext subjectAltName -in "$live/fullchain.pem" 2> /dev/null | grep -o 'DNS:[^, ]*' | cut -c 5-)
+        # shellcheck disable=SC2086 # Each name is a field.
         [ -z "$names" ] || say certbot "$1" "${file%.conf}" "$(sed -n 's/^server *= *//p' "$1/renewal/$file" | head -n 1)" $names
     done
 }
@@ -108,6 +110,7 @@ uses() {
     describe "$2"
 }
 
+# shellcheck source=/dev/null
 say system "$(. /etc/os-release; echo "$ID ${VERSION_ID:-}")" "$(uname -m)" "$(df -Pk /var/lib | awk 'END { print $4 }')"
 ip -4 -o route show table all 2> /dev/null | awk '$1 ~ /^[0-9]/ { print $1 }' | tag route
 apt-mark showmanual 2> /dev/null | tag chosen
@@ -198,6 +201,7 @@ for path in $(find_paths /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -e
     describe "$path"
     say found "$path"
 done
+# shellcheck disable=SC2044 # stead has chosen these names.
 for file in $(find /etc/stead/certificates -maxdepth 2 -name "$STANDS_IN_FOR" 2> /dev/null); do say stand-in "${file%/*}" "$(cat "$file")"; done
 [ -z "$(ls -A /var/lib/php/sessions 2> /dev/null)" ] || say sessions /var/lib/php/sessions
 

@@ -1,6 +1,7 @@
 # Makes systemd pass 127.0.0.1:$1 on to the database's own port $2, once the relay has let go of it.
-proxy=$(ls /usr/lib/systemd/systemd-socket-proxyd /lib/systemd/systemd-socket-proxyd 2> /dev/null | head -n 1)
-[ -n "$proxy" ] || { echo 'systemd-socket-proxyd is missing' >&2; exit 1; }
+proxy=/lib/systemd/systemd-socket-proxyd
+[ -e "$proxy" ] || proxy=/usr$proxy
+[ -e "$proxy" ] || { echo 'systemd-socket-proxyd is missing' >&2; exit 1; }
 unit=/etc/systemd/system/database-port-$1
 cat > "$unit.socket" << END
 [Unit]

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use stead_proto::mesh::Observation;
 
 use stead_proto::admin::FallbackSeen;
 use stead_proto::features::forwarding::Forwarding;
@@ -76,6 +77,8 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let mut kernel = start_kernel::open(config, &node, &state);
     let (events, queued_events) = mpsc::channel(EVENTS_MAX);
     let history_file = HistoryFile::open(config.data_dir.join("history"));
+    // The queue is still empty.
+    let _ = events.try_send(Observation::Absent(history_file.absence()).into());
     let (transport, links) = (network.transport.clone(), Links::default());
     let starting = Starting { config, node, replicated, transport, directory, events, links, history_file };
 

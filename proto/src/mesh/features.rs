@@ -23,7 +23,7 @@ use crate::features::integrity::baseline::IntegritySeen;
 use crate::features::integrity::observed::OwnIntegrity;
 use crate::features::jobs::JobsSeen;
 use crate::features::jobs::observed::{OwnJobs, Tenure};
-use crate::features::notify::{outbox::Outbox, second_sender};
+use crate::features::notify::{downtime::Downtime, outbox::Outbox, second_sender};
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
 use crate::features::rebuild::RebuildSeen;
@@ -33,12 +33,14 @@ use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::report::upkeep::UpkeepSeen;
 use crate::report::{Report, ServiceSeen};
-use crate::time::Instant;
+use crate::time::{Instant, Span};
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 
 /// What a feature has seen on this server. It replaces the earlier observation of the same kind and name.
 #[derive(Clone, Debug)]
 pub enum Observation {
+    /// For how long this agent did not run before its start.
+    Absent(Span),
     Backup {
         name: Name,
         seen: Box<BackupSeen>,
@@ -100,6 +102,7 @@ pub(super) struct Features {
     certificates: OwnCertificates,
     databases: OwnDatabases,
     pub(super) disks: OwnDisks,
+    pub(super) downtime: Downtime,
     pub(super) fence: Attempts,
     files: OwnFiles,
     firewall: OwnFirewall,
@@ -142,6 +145,10 @@ impl Mesh {
     fn record_observation(&mut self, now: Instant, observation: Observation) -> Reaction {
         let (context, features) = self.context_and_features();
         match observation {
+            Observation::Absent(span) => {
+                self.history_sampler.absent = span;
+                Reaction::NONE
+            }
             Observation::Backup { name, seen } => {
                 features.backups.take(context, name, *seen);
                 Reaction::NONE

@@ -8,7 +8,7 @@
 //! shorter than the time without a holder. It is up to half a second longer if the observer hears only the holder's
 //! reports. Among several observers, the shortest figure is the most accurate.
 //!
-//! **Invariant.** The only output is [`Task::AppendHistory`]. No decision depends on this module.
+//! **Invariant.** Only [`Task::AppendHistory`] and the notifications depend on this module.
 
 use super::{Effect, Mesh, Task};
 use crate::flood::monitor::TrafficSeen;
@@ -50,6 +50,8 @@ pub(super) struct HistorySampler {
     /// Whether it is known if the site was down when this node started.
     is_start_judged: bool,
     down_before_start: Vec<Name>,
+    /// For how long this node did not run before its start.
+    pub(super) absent: Span,
 }
 
 impl Mesh {
@@ -59,9 +61,13 @@ impl Mesh {
             Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
             Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
             Some(_) | None => {
-                let is_start_judged = self.history_sampler.is_start_judged;
-                self.history_sampler =
-                    HistorySampler { recorded: Some(now), is_start_judged, ..HistorySampler::default() };
+                let HistorySampler { is_start_judged, absent, .. } = self.history_sampler;
+                self.history_sampler = HistorySampler {
+                    recorded: Some(now),
+                    is_start_judged,
+                    absent,
+                    ..HistorySampler::default()
+                };
             }
         }
         self.history_sampler.sampled = Some(now);
@@ -69,6 +75,7 @@ impl Mesh {
         if !self.history_sampler.is_start_judged {
             self.judge_start(now);
         }
+        let mut longest = Span::ZERO;
         for name in self.state.plans.keys() {
             let holder = self.seen_holder(now, name);
             let mut missed = self.history_sampler.sample(now, name, holder);
@@ -79,6 +86,10 @@ impl Mesh {
                 let sum = self.history_sampler.unserved.entry(name.clone()).or_default();
                 *sum = sum.plus(missed);
             }
+            longest = longest.max(missed);
+        }
+        if longest > Span::ZERO {
+            self.features.downtime.add(now, longest);
         }
         self.see_rates(now);
         let recorded = self.history_sampler.recorded.unwrap_or(now);
@@ -102,6 +113,9 @@ impl Mesh {
             sampler.down_before_start = self.state.plans.keys().cloned().collect();
             let vacant = Served { by: None, until: self.started, recorded: self.started };
             sampler.served = self.state.plans.keys().map(|name| (name.clone(), vacant)).collect();
+            if !sampler.served.is_empty() {
+                self.features.downtime.add(now, sampler.absent);
+            }
         }
     }
 

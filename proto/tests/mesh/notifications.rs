@@ -1,10 +1,12 @@
 //! Notifications are delivered at least once, and repeated only when necessary.
 
 use crate::world::{World, settled};
-use stead_proto::features::notify::{Channel, Secret, Style};
+use stead_proto::features::notify::{Channel, Notification, Secret, Style};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
+use stead_proto::mesh::Observation;
 use stead_proto::order::Act;
+use stead_proto::time::Span;
 use stead_test_needs::is_long_run;
 
 const MINUTES_10: u64 = 600_000;
@@ -39,6 +41,105 @@ pub(crate) fn titles(world: &World) -> Vec<&str> {
         .collect()
 }
 
+fn arrived(world: &World) -> Vec<&Notification> {
+    world.outside.notices.iter().filter(|(.., arrived, _)| *arrived).map(|(.., notice)| notice).collect()
+}
+
+fn count_texts(world: &World, words: &str) -> usize {
+    arrived(world).iter().filter(|notice| notice.text.contains(words)).count()
+}
+
+/// How often an incident with these words in its title was listed.
+fn lines_about(world: &World, words: &str) -> usize {
+    let lines = arrived(world).into_iter().flat_map(|notice| notice.text.lines());
+    lines.filter(|line| line.contains(words) && line.contains("(incident ")).count()
+}
+
+#[test]
+fn the_loss_of_the_holder_and_its_return_are_one_notification_and_one_all_clear() {
+    let (mut world, holder) = with_recipient();
+    let name = world.state_at(world.log.len()).name_of(holder);
+    world.crash(holder);
+    world.run_ms(MINUTES_10);
+    world.boot(holder);
+    world.publish();
+    world.run_ms(2 * MINUTES_10);
+
+    let [first, last] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
+    assert!(
+        first.title.starts_with("the site was down for ")
+            && first.title.ends_with(&format!("node {name} lost")),
+        "{first:?}"
+    );
+    for words in
+        ["Began: 20", "Visitors: the site is up.", &format!("stead: moved www from {name}"), "You: act if"]
+    {
+        assert!(first.text.contains(words), "{words}: {first:?}");
+    }
+    assert!(last.title.starts_with("all clear: ") && last.text.contains("You: nothing to do."), "{last:?}");
+    assert_eq!([first.urgent, last.urgent], [false; 2], "visitors have waited for less than a second");
+}
+
+#[test]
+fn an_outage_is_urgent_within_half_a_minute_and_its_all_clear_has_its_length() {
+    let (mut world, _) = with_recipient();
+    (1..=3).for_each(|id| world.service(NodeId(id), false));
+    world.run_ms(30_000);
+    assert_eq!(arrived(&world).iter().filter(|notice| notice.urgent).count(), 1, "{:#?}", arrived(&world));
+    world.run_ms(60_000);
+    (1..=3).for_each(|id| world.service(NodeId(id), true));
+    world.run_ms(MINUTES_10);
+
+    let [_, last] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
+    let seconds = (87..=93).find(|seconds| last.text.contains(&format!("It was down for {seconds} s.")));
+    assert!(!last.urgent && last.title.starts_with("all clear: ") && seconds.is_some(), "{last:?}");
+}
+
+#[test]
+fn the_loss_of_a_second_server_does_not_wait_for_the_end_of_the_first_story() {
+    let (mut world, holder) = settled(5);
+    let mut others = (1..=5).map(NodeId).filter(|id| *id != holder);
+    world.leader = others.next();
+    world.tell_raft();
+    name_recipient(&mut world, "me");
+    for count in 1..=2 {
+        world.crash(others.next().unwrap());
+        world.run_ms(30_000);
+        assert_eq!(titles(&world).len(), count, "{:?}", titles(&world));
+    }
+}
+
+#[test]
+fn what_a_planned_move_brings_with_it_is_told_only_if_it_lasts() {
+    for (lasts_ms, is_told) in [(20_000, false), (100_000, true)] {
+        let (mut world, holder) = with_recipient();
+        let to = (1..=3).map(NodeId).find(|id| *id != holder && Some(*id) != world.leader).unwrap();
+        world.order(Act::Move { endpoint: crate::world::www(), to });
+        world.run_ms(2_000);
+        world.service(holder, false);
+        world.run_ms(lasts_ms);
+        world.service(holder, true);
+        world.run_ms(MINUTES_10);
+        assert_eq!(titles(&world).len(), if is_told { 2 } else { 0 }, "{:?}", titles(&world));
+    }
+}
+
+#[test]
+fn a_reboot_of_all_servers_is_one_notification_with_the_time_in_which_none_ran() {
+    let (mut world, _) = with_recipient();
+    (1..=3).for_each(|id| world.crash(NodeId(id)));
+    world.run_ms(60_000);
+    for id in (1..=3).map(NodeId) {
+        world.boot(id);
+        world.push(world.now, id, Observation::Absent(Span::from_ms(60_000)).into());
+    }
+    world.publish();
+    world.run_ms(MINUTES_10);
+
+    let [only] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
+    assert!(only.urgent && only.title.starts_with("the site was down for 6"), "{only:?}");
+}
+
 #[test]
 fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
     let (mut world, holder) = with_recipient();
@@ -52,7 +153,7 @@ fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
     world.run_ms(60_000);
     let told = titles(&world);
     assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[1].starts_with(&format!("node {name} lost; over after ")), "{told:?}");
+    assert!(told[1].starts_with(&format!("all clear: node {name} lost; over after ")), "{told:?}");
     world.run_ms(2 * MINUTES_10);
     assert_eq!(titles(&world).len(), 2, "no further notification is expected");
 }
@@ -76,9 +177,8 @@ fn a_short_incident_causes_one_notification() {
     let (mut world, holder) = with_recipient();
     world.service(holder, false);
     world.run_ms(60_000);
-    let moves =
-        Vec::from_iter(titles(&world).into_iter().filter(|title| title.starts_with("endpoint www moved")));
-    assert_eq!(moves.len(), 1, "{moves:?}");
+    let [only] = &arrived(&world)[..] else { panic!("{:?}", titles(&world)) };
+    assert!(only.text.contains("stead: moved www from"), "{only:?}");
 }
 
 #[test]
@@ -90,12 +190,8 @@ fn a_planned_move_causes_no_notification_and_holds_back_no_later_one() {
     assert_eq!(titles(&world), Vec::<&str>::new());
     assert!(world.state_at(world.log.len()).pending_notifications(&"me".parse().unwrap()).is_empty());
     world.crash(to);
-    world.run_ms(10_000);
-    assert!(
-        titles(&world).iter().any(|title| title.starts_with("endpoint www moved")),
-        "{:?}",
-        titles(&world)
-    );
+    world.run_ms(15_000);
+    assert_eq!(count_texts(&world, "endpoint www moved"), 1, "{:?}", titles(&world));
 }
 
 #[test]
@@ -117,7 +213,9 @@ fn every_outage_is_sent_however_soon_after_the_last() {
 fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
     // Kill the leader before, during and after the delivery.
     let step_ms = if is_long_run() { 250 } else { 2_000 };
-    for killed_after in (0..6_000).step_by(step_ms).chain([3_980, 3_990, 4_010, 4_020, 4_030, 4_040, 4_060]) {
+    for killed_after in
+        (0..14_000).step_by(2 * step_ms).chain([10_980, 10_990, 11_010, 11_020, 11_030, 11_040, 11_060])
+    {
         let (mut world, holder) = with_recipient();
         let first = world.leader.unwrap();
         world.order(Act::TryNotices);
@@ -129,9 +227,13 @@ fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
         world.node(next).term += 1;
         world.tell_raft();
         world.run_ms(120_000);
-        let about = |matter: &str| titles(&world).iter().filter(|title| title.contains(matter)).count();
+        let about = |matter: &str| count_texts(&world, matter);
         assert!((1..=2).contains(&about("a test notification")), "{killed_after} ms: {:?}", titles(&world));
-        assert!((1..=2).contains(&about("fails on")), "{killed_after} ms: {:?}", titles(&world));
+        assert!(
+            (1..=2).contains(&lines_about(&world, "fails on")),
+            "{killed_after} ms: {:?}",
+            titles(&world)
+        );
         // A duplicate is allowed only if the first leader died before the delivery was committed.
         let twice = titles(&world)
             .iter()
@@ -200,7 +302,7 @@ fn deliveries_of_an_isolated_node_are_repeated() {
     let leader = world.leader.unwrap();
     world.service(holder, false);
     world.run_ms(20_000);
-    let before = titles(&world).iter().filter(|title| title.contains("fails on")).count();
+    let before = lines_about(&world, "fails on");
     assert_eq!(before, 1, "{:?}", titles(&world));
     let next = (1..=3).map(NodeId).find(|id| ![leader, holder].contains(id)).unwrap();
     world.order(Act::Isolate { node: leader, reason: "sshd was replaced".into() });
@@ -208,7 +310,7 @@ fn deliveries_of_an_isolated_node_are_repeated() {
     world.tell_raft();
     world.run_ms(120_000);
     let told = titles(&world);
-    assert!(told.iter().filter(|title| title.contains("fails on")).count() == 2, "{told:?}");
+    assert!(lines_about(&world, "fails on") == 2, "{told:?}");
     assert!(told.iter().any(|title| title.contains("was isolated")), "{told:?}");
     let state = world.state_at(world.log.len());
     assert!(state.incidents.iter().any(|incident| matches!(incident.matter, IncidentKind::Isolated(_))));

@@ -106,7 +106,7 @@ fn rest(mut stream: &TcpStream) -> std::result::Result<Vec<u8>, ErrorKind> {
 }
 
 fn status(lab: &mut ForwardingLab) -> Result<String> {
-    Ok(command_line::start(lab.stage(), STEAD, &["status"])?.told()?.text)
+    Ok(command_line::start(lab.stage(), STEAD, &["status", "--all"])?.told()?.text)
 }
 
 fn only_the_holder_serves(lab: &mut ForwardingLab, [holder, entry, other]: Servers) -> Result<()> {

@@ -60,7 +60,7 @@ pub(super) fn play_with_mariadb(world: &mut World) -> anyhow::Result<()> {
     };
     wait_for_rights(1)?;
     act(&web2, "add_a_key")?;
-    laptop.wait_for("{ stead status || true; } | grep '^web2 .*quarantined'")?;
+    laptop.wait_for("{ stead status --all || true; } | grep '^web2 .*quarantined'")?;
     wait_for_rights(0)?;
     visitor.wait_until_served()?;
     laptop.enter("stead accept web2 --yes")?;
@@ -165,7 +165,7 @@ impl Scene {
         act(&self.web1, "systemctl start shop")?;
         act(web2, "systemctl start shop; flood 3")?;
         self.wait_for_message("python3.* of root")?;
-        laptop.wait_for("{ stead status || true; } | grep '^web2 .*quarantined'")?;
+        laptop.wait_for("{ stead status --all || true; } | grep '^web2 .*quarantined'")?;
         ensure!(laptop.status("/leader")? != "web2", "a server in quarantine leads");
         act(web2, "clean_up")?;
         self.trust_again("web2")

@@ -264,6 +264,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::replace(world, &cases::COMPOSE_SHOP),
     ),
     on_trixie(
+        "story",
+        "A power cut, a reboot of all servers, a sync and a drill send at most six notifications",
+        cases::SHOP_IMAGES,
+        |world| protect::story::play(world, &cases::SHOP),
+    ),
+    on_trixie(
         "live-check",
         "The operator tries his DNS token and his CA before he deploys",
         &[laptop::IMAGE],

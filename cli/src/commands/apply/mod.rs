@@ -3,9 +3,9 @@
 mod data;
 mod servers;
 
-use super::shared::servers::checks::FailingChecks;
 use super::shared::change::{confirm, done, failure, finish, submit};
 use super::shared::servers::begun::Begun;
+use super::shared::servers::checks::FailingChecks;
 use super::shared::session::{Global, Session, block_on, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
@@ -120,16 +120,29 @@ impl ApplyArgs {
     /// As with `--yes`.
     pub(super) fn confirmed(file: PathBuf, ssh: String, failing: FailingChecks) -> Self {
         let allow_failing_checks = failing == FailingChecks::Allow;
-        Self { file, check: false, live: false, base: None, allow_failing_checks, ssh, no_ssh: false, yes: true }
+        Self {
+            file,
+            check: false,
+            live: false,
+            base: None,
+            allow_failing_checks,
+            ssh,
+            no_ssh: false,
+            yes: true,
+        }
     }
 }
 
 pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let file = SiteFile::load(&args.file).map_err(Failure::Problems)?;
     if !args.check {
-        return on_runtime(Session::open(global, *output)?, async |session| match apply(session, args, &file).await? {
-            Applied::Site(done) => finish(session, &done),
-            Applied::OnlyServers(supplied) => output.document(&supplied, render_supplied).map(|()| Exit::Ok),
+        return on_runtime(Session::open(global, *output)?, async |session| {
+            match apply(session, args, &file).await? {
+                Applied::Site(done) => finish(session, &done),
+                Applied::OnlyServers(supplied) => {
+                    output.document(&supplied, render_supplied).map(|()| Exit::Ok)
+                }
+            }
         });
     }
     let testing = async { Ok::<_, Failure>(preflight::live::run(&file.site, &args.file).await) };

@@ -3,7 +3,6 @@
 //! **Invariant.** ssh is optional: what cannot be done without it is reported, and the file is applied anyway. A machine
 //! gets no secret unless it has the key of that member, and an isolated server is left alone.
 
-use crate::json::FindingKind;
 use super::ApplyArgs;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::agrees;
@@ -12,6 +11,7 @@ use crate::commands::shared::servers::supplies::{Packages, Supplies, programs_ne
 use crate::commands::shared::servers::{Reached, destinations};
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
+use crate::json::FindingKind;
 use crate::output::{note, warn};
 use crate::view;
 use crate::words::list;
@@ -44,7 +44,9 @@ impl Servers {
         let Some(state) = agreement.state() else { return Self::default() };
         let mut servers = Self { dry_runs: DryRuns::of(&Present::of(agreement), next), ..Self::default() };
         // A deployment may have stopped for lack of a package.
-        let lacks_supplies = view::faults(agreement).iter().any(|fault| matches!(fault.kind, FindingKind::MissingFile | FindingKind::Setup));
+        let lacks_supplies = view::faults(agreement)
+            .iter()
+            .any(|fault| matches!(fault.kind, FindingKind::MissingFile | FindingKind::Setup));
         let needs_supplies = needs_more(state, next) || lacks_supplies;
         // Applying the same file again is how an operator has secrets copied.
         if servers.dry_runs.is_empty() && !needs_supplies && state.site != *next {

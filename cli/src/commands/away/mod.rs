@@ -5,7 +5,6 @@
 #[cfg(test)]
 mod tests;
 
-use crate::output::Outcome;
 use super::shared::change::{finish, order};
 use super::shared::inspections;
 use super::shared::session::{Session, state};
@@ -15,9 +14,10 @@ use crate::exit::{Exit, Failure};
 use crate::features::{pages, release};
 use crate::findings::{self, Evidence, PlannedAbsence, Until};
 use crate::json::{Document, Finding, FindingKind, Severity};
-use crate::{progress, view};
+use crate::output::Outcome;
 use crate::render::{Paint, tone};
 use crate::words::{day, now_unix_ms};
+use crate::{progress, view};
 use clap::Args;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,9 +28,9 @@ use stead_proto::admin::{Answer, Request};
 use stead_proto::dns::is_within;
 use stead_proto::features::absence::Absence;
 use stead_proto::id::NodeId;
-use stead_proto::report::inspection::Inspection;
 use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
 use stead_proto::order::Act;
+use stead_proto::report::inspection::Inspection;
 use stead_proto::state::State;
 
 /// Servers ask their providers.
@@ -112,7 +112,13 @@ impl AwayArgs {
     /// Only the question, with the default options.
     pub(super) fn asking_about(time: &str) -> Result<Self, Failure> {
         let time = Some(until(time).map_err(Failure::Usage)?);
-        Ok(Self { time, start: false, end: false, allow_uncovered_data: false, rdap: rdap::REGISTRIES_URL.into() })
+        Ok(Self {
+            time,
+            start: false,
+            end: false,
+            allow_uncovered_data: false,
+            rdap: rdap::REGISTRIES_URL.into(),
+        })
     }
 }
 
@@ -194,8 +200,13 @@ async fn registrations(
     futures_util::future::join_all(asked.map(ask)).await.into_iter().flatten().collect()
 }
 
-pub(super) fn judge(agreement: &Agreement<'_>, inspections: BTreeMap<NodeId, Inspection>, absence: PlannedAbsence) -> Away {
-    let (now_unix_ms, until_unix_ms, started) = (absence.now_unix_ms, absence.until.unix_ms, absence.is_started);
+pub(super) fn judge(
+    agreement: &Agreement<'_>,
+    inspections: BTreeMap<NodeId, Inspection>,
+    absence: PlannedAbsence,
+) -> Away {
+    let (now_unix_ms, until_unix_ms, started) =
+        (absence.now_unix_ms, absence.until.unix_ms, absence.is_started);
     let evidence = Evidence { inspections, absence: Some(absence) };
     let mut items = Vec::new();
     for mut finding in findings::all(agreement, &view::mesh(agreement), &evidence) {
@@ -220,9 +231,12 @@ fn render(away: &Away, paint: Paint) -> String {
     let (unchecked, advice): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|item| item.finding.severity == Severity::Unchecked);
     let mut text = String::new();
-    for (heading, items) in [("Fix before you leave", &blocking), ("Not checked", &unchecked), ("Worth doing", &advice)] {
+    for (heading, items) in
+        [("Fix before you leave", &blocking), ("Not checked", &unchecked), ("Worth doing", &advice)]
+    {
         if !items.is_empty() {
-            let lines: String = items.iter().map(|item| format!("- {}\n    {}\n", item.finding.text, item.fix)).collect();
+            let lines: String =
+                items.iter().map(|item| format!("- {}\n    {}\n", item.finding.text, item.fix)).collect();
             let _ = writeln!(text, "{heading}:\n{lines}");
         }
     }

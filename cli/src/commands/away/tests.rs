@@ -34,7 +34,12 @@ fn with_everything_due_in(days: u64) -> Away {
     };
     let registration = Registration { domain: "example.org".into(), expires_unix_ms: in_days(days + 3) };
     let absence = PlannedAbsence {
-        forecasts: [(NodeId(1), Forecast::default()), (NodeId(2), forecast), (NodeId(3), Forecast::default())].into(),
+        forecasts: [
+            (NodeId(1), Forecast::default()),
+            (NodeId(2), forecast),
+            (NodeId(3), Forecast::default()),
+        ]
+        .into(),
         registrations: [("www.example.org".into(), Ok(registration))].into(),
         ..sample::three_weeks()
     };
@@ -66,7 +71,8 @@ fn findings_of(check: &str, incidents: &[Incident], scheduled: &[&str]) -> Vec<I
     let mut answers = sample::healthy();
     let by_id = BTreeMap::from_iter(incidents.iter().map(|incident| (incident.id, incident)));
     for node in 1..=3 {
-        sample::status(&mut answers, node).state.incidents = serde_json::from_str(&serde_json::to_string(&by_id).unwrap()).unwrap();
+        sample::status(&mut answers, node).state.incidents =
+            serde_json::from_str(&serde_json::to_string(&by_id).unwrap()).unwrap();
     }
     let scheduled = scheduled.iter().map(ToString::to_string).collect();
     let inspections = [(NodeId(1), Inspection { scheduled, ..Inspection::default() })].into();

@@ -12,21 +12,21 @@
 //! **Invariant.** Before version 2, no agent closes a port or restarts anything, so a mesh that cannot form leaves the
 //! site as it is. The mesh's state shows which step is next, so a later run continues there.
 
-use stead_proto::incident::IncidentKind;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until, until_within};
 use crate::commands::shared::servers::checks::{FailingChecks, deadline};
 use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::Failure;
 use crate::features::firewall::trial as firewall_trial;
-use crate::json::{Endpoint, Incident, EndpointState};
+use crate::json::{Endpoint, EndpointState, Incident};
 use crate::output::note;
 use crate::site_file::{SiteFile, write};
-use crate::view;
 use crate::stored_text::setup::{CHOOSING_HOLDERS, INTERIM_SITE, is_choosing_holders, is_interim};
+use crate::view;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::Name;
+use stead_proto::incident::IncidentKind;
 use stead_proto::inventory::serves;
 use stead_proto::limits::FIREWALL_RULES_MAX;
 use stead_proto::liveness::Liveness;
@@ -162,7 +162,9 @@ async fn drain_all_but(session: &Session, kept: &BTreeSet<&Name>) -> Result<(), 
 async fn wait_for_holders(session: &Session) -> Result<(), Failure> {
     let are_held = |mesh: &Agreement<'_>| {
         let shown = view::mesh(mesh);
-        let is_held = |endpoint: &Endpoint| matches!(endpoint.state, EndpointState::Served | EndpointState::HoldingPage);
+        let is_held = |endpoint: &Endpoint| {
+            matches!(endpoint.state, EndpointState::Served | EndpointState::HoldingPage)
+        };
         let is_vacant = |incident: &Incident| matches!(incident.matter, IncidentKind::Vacant(_));
         !shown.endpoints.is_empty()
             && shown.endpoints.iter().all(is_held)

@@ -16,20 +16,27 @@ pub(super) struct Known {
 
 impl Known {
     pub(super) fn new(supplies: &Supplies, failing_services: BTreeSet<String>) -> Self {
-        Self { missing: supplies.missing_names().map(String::from).collect(), failing_services, is_unfinished: false }
+        Self {
+            missing: supplies.missing_names().map(String::from).collect(),
+            failing_services,
+            is_unfinished: false,
+        }
     }
 
     pub(super) fn explains(&self, site: &Site, fault: &Finding) -> bool {
         let lacks = |name: &str| self.missing.contains(name);
         let lacks_token = || site.token_files().into_iter().any(lacks);
         if fault.kind == FindingKind::Backup {
-            let Some((_, spec)) = site.backups.iter().find(|(name, _)| fault.is_about(name.as_str())) else { return false };
+            let Some((_, spec)) = site.backups.iter().find(|(name, _)| fault.is_about(name.as_str())) else {
+                return false;
+            };
             return lacks(RESTIC)
                 || lacks(SQLITE)
                 || lacks(&spec.password_file)
                 || spec.credentials_file.as_deref().is_some_and(lacks);
         }
-        let lacks_ca = || site.certificates.values().any(|spec| spec.ca_root_file.as_deref().is_some_and(lacks));
+        let lacks_ca =
+            || site.certificates.values().any(|spec| spec.ca_root_file.as_deref().is_some_and(lacks));
         let causes = [
             (FindingKind::Setup, self.is_unfinished),
             (FindingKind::MissingFile, self.missing.iter().any(|name| name.starts_with('/'))),
@@ -56,7 +63,9 @@ mod tests {
     fn a_missing_token_explains_what_needs_it_and_no_fault_that_merely_names_it() {
         let site = SiteFile::parse("site.toml", SITE).unwrap().site;
         let known = Known { missing: ["/etc/stead/dns.token".into()].into(), ..Known::default() };
-        let explains = |known: &Known, kind| known.explains(&site, &Fault.finding(kind, "/etc/stead/dns.token was changed"));
+        let explains = |known: &Known, kind| {
+            known.explains(&site, &Fault.finding(kind, "/etc/stead/dns.token was changed"))
+        };
         assert!(explains(&known, FindingKind::MissingFile));
         assert!(explains(&known, FindingKind::Driver));
         assert!(!explains(&known, FindingKind::Host));

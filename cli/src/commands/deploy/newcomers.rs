@@ -3,10 +3,9 @@
 //! **Invariant.** A server that still answers is never replaced. A new server has its program and its key before the old one is removed,
 //! and the same command goes on after an interruption.
 
-use std::collections::BTreeSet;
-use super::known::Known;
 use super::architectures::{self, Machine};
 use super::args::DeployArgs;
+use super::known::Known;
 use super::server::{Server, all, all_before_changes};
 use super::targets::Target;
 use super::upgrader::Upgrader;
@@ -23,6 +22,7 @@ use crate::exit::Failure;
 use crate::output::{note, warn};
 use crate::view;
 use futures_util::future::join_all;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use stead_deploy::servers::supplies::missing_programs;
 use stead_deploy::servers::{Host, Survey, steps};
@@ -201,9 +201,7 @@ async fn check_fit(
         match (survey, shared) {
             (Ok(_), _) => machines.push(machine),
             (Err(why), Some(what)) => {
-                warn(&format!(
-                    "{what} needs the architecture of {name}, which was not checked: {why}."
-                ));
+                warn(&format!("{what} needs the architecture of {name}, which was not checked: {why}."));
             }
             (Err(_), None) => {}
         }

@@ -1,13 +1,13 @@
 //! Waits for a deployed mesh: first until it has formed, at the end until nothing more happens by itself.
 
 use super::known::Known;
-use crate::json::{Finding, FindingKind};
 use super::server::Server;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
 use crate::features::pages;
+use crate::json::{Finding, FindingKind};
 use crate::view;
 use crate::words::list;
 use futures_util::future::join_all;

@@ -30,7 +30,7 @@ async fn for_new_mesh(file: SiteFile, path: &Path, servers: &[Server]) -> SiteFi
     let Some(witness) = servers.iter().find(|server| !server.target.role.serves() && can_deliver) else {
         return file;
     };
-    // He has put a token on a web server himself.
+    // An operator who has put a token on a web server wants it there.
     for server in servers.iter().filter(|server| server.target.role.serves()) {
         if !find_files(&server.host, &paths).await.is_ok_and(|found| found.is_empty()) {
             return file;

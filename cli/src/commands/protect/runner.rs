@@ -21,7 +21,10 @@ pub(super) struct Runner {
 
 impl Runner {
     /// Ends `work` at Ctrl-C or SIGTERM. A command that cleans up after a signal, as a drill does, has the time for that.
-    pub(super) async fn until_interrupted<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    pub(super) async fn until_interrupted<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         // Once a command has caught SIGTERM, that no longer ends the process by itself.
         let mut terminate = signal(SignalKind::terminate())
             .map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")))?;
@@ -43,7 +46,11 @@ impl Runner {
     }
 
     /// Runs the command `name`, and shows its notes. Its result may be any.
-    pub(super) async fn run<T>(&self, name: &str, command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    pub(super) async fn run<T>(
+        &self,
+        name: &str,
+        command: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         let _running = self.command.lock().await;
         Box::pin(command).await.map_err(|failure| {
             note(&failure.to_string());
@@ -52,7 +59,11 @@ impl Runner {
     }
 
     /// The same, but its notes are shown only if it fails.
-    pub(super) async fn quietly<T>(&self, name: &str, command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    pub(super) async fn quietly<T>(
+        &self,
+        name: &str,
+        command: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         let command = Box::pin(command);
         self.run(name, async {
             let notes = HeldNotes::begin();

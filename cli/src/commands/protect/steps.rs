@@ -22,11 +22,11 @@ use crate::commands::shared::session::{Global, Session, settled_state};
 use crate::exit::Failure;
 use crate::features::backup::command::run::RunArgs;
 use crate::features::database::command::CopyArgs;
+use crate::features::database::view::databases;
 use crate::features::release::command::SyncArgs;
 use crate::features::{backup, database, release};
-use crate::render::Paint;
-use crate::features::database::view::databases;
 use crate::output::{Outcome as _, Output, note};
+use crate::render::Paint;
 use crate::site_file::SiteFile;
 use crate::words::span;
 use crate::{progress, view};
@@ -161,7 +161,9 @@ impl Steps<'_> {
         let site = interim.as_ref().map_or(self.path, InterimFile::path);
         let args = DeployArgs { site: Some(site.into()), ..deployment.args };
         // What it leaves to do is no failure: the standby lacks the application.
-        self.runner.quietly("deploy", deploy::deploy(&args, deployment.global, deployment.output)).await?;
+        self.runner
+            .quietly("deploy", Box::pin(deploy::deploy(&args, deployment.global, deployment.output)))
+            .await?;
         Ok(())
     }
 
@@ -213,7 +215,12 @@ impl Steps<'_> {
         }
         // In these stages, no check can move the site.
         let is_harmless = matches!(reached, Stage::Copies | Stage::Databases);
-        self.apply_file(session, path, if is_harmless { FailingChecks::Allow } else { FailingChecks::Refuse }).await?;
+        self.apply_file(
+            session,
+            path,
+            if is_harmless { FailingChecks::Allow } else { FailingChecks::Refuse },
+        )
+        .await?;
         Ok(true)
     }
 
@@ -415,9 +422,12 @@ impl Steps<'_> {
         wait(session, SOON, "the agent looks for the databases", is_expected).await?;
         up(|managed| managed.databases.iter().map(|(service, ..)| *service).collect()).await?;
         let are_served = |mesh: &Agreement<'_>| {
-            databases(mesh)
-                .iter()
-                .all(|database| database.servers.iter().any(|server| server.state == Some(stead_proto::features::database::Stage::Primary)))
+            databases(mesh).iter().all(|database| {
+                database
+                    .servers
+                    .iter()
+                    .any(|server| server.state == Some(stead_proto::features::database::Stage::Primary))
+            })
         };
         wait(session, SOON, "the databases are served", are_served).await?;
         up(|managed| managed.jobs.iter().copied().collect()).await
@@ -444,7 +454,9 @@ impl Steps<'_> {
             // Its package has made an empty database there.
             if !has_copy(&Agreement::of(&session.ask().await), name) {
                 let copy = CopyArgs { database: name.clone(), on: self.standby.name.clone() };
-                self.runner.expect_success("database replace", database::command::replace(session, &copy)).await?;
+                self.runner
+                    .expect_success("database replace", database::command::replace(session, &copy))
+                    .await?;
             }
         }
         let are_copied = |mesh: &Agreement<'_>| self.site().databases.keys().all(|name| has_copy(mesh, name));
@@ -519,7 +531,12 @@ impl Steps<'_> {
         Ok(())
     }
 
-    async fn apply_file(&self, session: &Session, path: &Path, failing: FailingChecks) -> Result<(), Failure> {
+    async fn apply_file(
+        &self,
+        session: &Session,
+        path: &Path,
+        failing: FailingChecks,
+    ) -> Result<(), Failure> {
         let file = SiteFile::load(path).map_err(Failure::Problems)?;
         let args = ApplyArgs::confirmed(path.into(), self.ssh.into(), failing);
         self.runner.quietly("apply", apply::apply(session, &args, &file)).await?;

@@ -1,10 +1,10 @@
 //! Planned moves of a site with files. One that would leave changes behind is refused, or called off by the holder.
 
-use crate::json::Verdict;
 use super::change::{order, until, until_within};
 use super::session::Session;
 use crate::agreement::Agreement;
 use crate::exit::Failure;
+use crate::json::Verdict;
 use crate::view;
 use crate::words::terminal_safe;
 use std::time::Duration;

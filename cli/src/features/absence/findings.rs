@@ -20,13 +20,16 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Only a database server makes the answer no, because the others are often caches.
 fn finding(absence: &PlannedAbsence, store: &Store, servers: Vec<String>) -> Finding {
-    let running =
-        |product: &str, unit: &Option<String>| format!("{product} ({})", unit.as_deref().unwrap_or("in a container"));
+    let running = |product: &str, unit: &Option<String>| {
+        format!("{product} ({})", unit.as_deref().unwrap_or("in a container"))
+    };
     let if_needed = |key: &str| format!("If the site needs it, add a [files.NAME] with `{key}` {APPLY}.");
     let (what, remedy) = match store {
         Store::Database { product, unit } => (
             running(product, unit),
-            format!("Add a [database.NAME] {APPLY}. If the site does not need its data, add --allow-uncovered-data."),
+            format!(
+                "Add a [database.NAME] {APPLY}. If the site does not need its data, add --allow-uncovered-data."
+            ),
         ),
         Store::Cache { product, unit } => (running(product, unit), if_needed("redis")),
         Store::Sqlite(path) => (format!("the SQLite database {path}"), if_needed("sqlite")),

@@ -11,7 +11,9 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for (node, inspection) in facts.inspections {
         let name = facts.state.name_of(*node);
-        for listener in inspection.listeners.iter().filter(|listener| is_exposed(facts.state, inspection, listener)) {
+        for listener in
+            inspection.listeners.iter().filter(|listener| is_exposed(facts.state, inspection, listener))
+        {
             let Some(service) = listener.private_service() else { continue };
             let text = format!("{name} lets everybody connect to port {} ({service}).", listener.ports());
             let remedy = "Make that program listen on 127.0.0.1, or see `stead firewall suggest`.";

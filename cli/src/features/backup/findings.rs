@@ -20,14 +20,19 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let inside_only = site.backups.iter().filter(|(_, spec)| spec.locations.is_empty());
     let inside_only: Vec<&str> = inside_only.map(|(name, _)| name.as_str()).collect();
     if !inside_only.is_empty() {
-        let text = format!("The backup of {} is only on these servers, and would be lost with them.", list(&inside_only));
-        let remedy = format!("Add a place outside the mesh as `to` under [backup.NAME] {APPLY}. See docs/backups.md.");
+        let text = format!(
+            "The backup of {} is only on these servers, and would be lost with them.",
+            list(&inside_only)
+        );
+        let remedy =
+            format!("Add a place outside the mesh as `to` under [backup.NAME] {APPLY}. See docs/backups.md.");
         found.push(Advice.finding(Kind::Backup, text).remedy(remedy));
     }
     let Some(absence) = facts.absence else { return found };
     for name in site.databases.keys().chain(site.files.keys()) {
         if site.backups.values().all(|spec| spec.of != *name) {
-            let text = format!("{name} has no backup. Its copies do not help against a deletion or an intruder.");
+            let text =
+                format!("{name} has no backup. Its copies do not help against a deletion or an intruder.");
             let remedy = format!("Add [backup.{name}] {APPLY}.");
             found.push(Risk.finding(Kind::Backup, text).remedy(remedy).about(name.as_str()));
         }

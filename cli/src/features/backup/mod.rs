@@ -1,7 +1,7 @@
 //! Backups.
 
-pub(crate) mod findings;
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

@@ -60,13 +60,18 @@ fn failing_renewals(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding>
         let node = facts.state.name_of(node);
         // One with a `problem` is a fault already.
         for seen in status.own.certificates.iter().filter(|seen| seen.problem().is_none()) {
-            let (name, at) = (seen.name.as_str(), seen.expires_unix_s.unwrap_or_default().saturating_mul(1_000));
+            let (name, at) =
+                (seen.name.as_str(), seen.expires_unix_s.unwrap_or_default().saturating_mul(1_000));
             if let Some(why) = &seen.error
                 && absence.is_too_soon(at)
             {
-                let text = format!("The certificate {name} on {node} {}, and its renewal fails: {why}.", absence.expiry(at));
+                let text = format!(
+                    "The certificate {name} on {node} {}, and its renewal fails: {why}.",
+                    absence.expiry(at)
+                );
                 let remedy = format!("See `journalctl -u stead` on {node}.");
-                found.push(Risk.finding(Kind::Certificate, text).remedy(remedy).about(name).on(&node).due(at));
+                found
+                    .push(Risk.finding(Kind::Certificate, text).remedy(remedy).about(name).on(&node).due(at));
             }
         }
     }

@@ -1,12 +1,12 @@
 //! `stead database`: the two decisions about a database that only an operator may make.
 
-use crate::json::Done;
 use super::json::{Database, DatabaseState};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, finish, order, until};
 use crate::commands::shared::lookup::no_such_node;
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
+use crate::json::Done;
 use clap::{Args, Subcommand};
 use std::io::IsTerminal as _;
 use stead_proto::id::{Name, NodeId};
@@ -73,9 +73,12 @@ pub(crate) async fn replace(session: &Session, copy: &CopyArgs) -> Result<Done, 
     let (database, on, answers) = (copy.database.clone(), &copy.on, session.ask().await);
     let (node, shown) = copy.find(&Agreement::of(&answers))?;
     if shown.primary.as_deref() == Some(on.as_str()) {
-        return Err(Failure::Failed(format!("{on} is the primary of {database}, so its data cannot be replaced")));
+        return Err(Failure::Failed(format!(
+            "{on} is the primary of {database}, so its data cannot be replaced"
+        )));
     }
-    let text = format!("{on} may replace its data with a copy of {database}; `stead status` shows the progress");
+    let text =
+        format!("{on} may replace its data with a copy of {database}; `stead status` shows the progress");
     order(session, Act::ReplaceCopy { database, node }, &answers, text).await
 }
 
@@ -91,8 +94,9 @@ async fn promote(session: &Session, copy: &CopyArgs, accept_loss: bool) -> Resul
     let text = format!("{on} is the primary of {database}");
     let mut done = order(session, Act::ForcePrimary { database, node }, &answers, text).await?;
     let serves = |agreement: &Agreement<'_>| {
-        copy.find(agreement)
-            .is_ok_and(|(_, now)| now.primary.as_deref() == Some(on.as_str()) && now.state != DatabaseState::Down)
+        copy.find(agreement).is_ok_and(|(_, now)| {
+            now.primary.as_deref() == Some(on.as_str()) && now.state != DatabaseState::Down
+        })
     };
     done.carried_out = Some(until(session, &format!("waiting until {on} serves the database"), serves).await);
     Ok(done)

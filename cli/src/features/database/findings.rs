@@ -14,7 +14,9 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// It does not read `database.problems`, which is made of these.
 pub(super) fn of_one(agreement: &Agreement<'_>, state: &State, database: &Database) -> Vec<Finding> {
-    let Some(name) = state.site.databases.keys().find(|name| name.as_str() == database.name) else { return Vec::new() };
+    let Some(name) = state.site.databases.keys().find(|name| name.as_str() == database.name) else {
+        return Vec::new();
+    };
     let mut found = Vec::from_iter(of_state(database));
     for node in state.trusted() {
         let Some(report) = agreement.recent_report_of(node) else { continue };
@@ -32,11 +34,14 @@ pub(super) fn of_one(agreement: &Agreement<'_>, state: &State, database: &Databa
 }
 
 fn of_state(database: &Database) -> Option<Finding> {
-    let (name, port, primary) = (&database.name, database.port, database.primary.as_deref().unwrap_or_default());
+    let (name, port, primary) =
+        (&database.name, database.port, database.primary.as_deref().unwrap_or_default());
     let fault = |text: String| Some(Fault.finding(Kind::Database, text));
     match database.state {
         DatabaseState::Protected => None,
-        DatabaseState::Pending => fault(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")),
+        DatabaseState::Pending => {
+            fault(format!("Database {name} is not adopted yet, so port {port} leads nowhere."))
+        }
         // The primary's own problem says why.
         DatabaseState::Unprotected if database.servers.iter().any(|server| server.synchronous) => None,
         DatabaseState::Unprotected => fault(format!(

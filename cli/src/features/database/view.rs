@@ -42,7 +42,8 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
     let servers: Vec<DatabaseServer> = state.database_servers(name).into_iter().map(server).collect();
     let primary = record.map(|record| state.name_of(record.primary));
     let serves = servers.iter().any(|server| {
-        Some(&server.node) == primary.as_ref() && matches!(server.state, Some(Stage::Primary | Stage::Switching))
+        Some(&server.node) == primary.as_ref()
+            && matches!(server.state, Some(Stage::Primary | Stage::Switching))
     });
     let has_copy = servers.iter().any(|server| server.synchronous);
     let is_unsafe = |seen: &DatabaseSeen| matches!(seen.problem, Some(Problem::Setting(_)));
@@ -56,7 +57,9 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &Databa
     } else {
         DatabaseState::Unprotected
     };
-    let mut database = Database { name: name.to_string(), port, state: overall, primary, servers, problems: Vec::new() };
-    database.problems = super::findings::of_one(agreement, state, &database).iter().map(Finding::line).collect();
+    let mut database =
+        Database { name: name.to_string(), port, state: overall, primary, servers, problems: Vec::new() };
+    database.problems =
+        super::findings::of_one(agreement, state, &database).iter().map(Finding::line).collect();
     database
 }

@@ -13,8 +13,11 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         }
         if *skipped > 0 {
             let entries = if *skipped == 1 { "1 entry".into() } else { format!("{skipped} entries") };
-            let text = format!("On {node}, stead does not copy {entries} of {name}: links, devices or SQLite databases.");
-            let remedy = "Give each SQLite database a [files.NAME] of its own, and make the links on each server.";
+            let text = format!(
+                "On {node}, stead does not copy {entries} of {name}: links, devices or SQLite databases."
+            );
+            let remedy =
+                "Give each SQLite database a [files.NAME] of its own, and make the links on each server.";
             found.push(Unchecked.finding(Kind::Files, text).remedy(remedy).about(name).on(node));
         }
     }

@@ -1,6 +1,6 @@
 //! The firewall of each server.
 
-pub(crate) mod findings;
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod section;
 pub(crate) mod trial;

@@ -12,7 +12,8 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for Forwarder { node, port, problem, unreachable, .. } in &facts.mesh.forwarders {
         if let Some(why) = problem {
-            let text = format!("The forwarder on {node} does not work: {why}. {COST} The agent keeps trying.");
+            let text =
+                format!("The forwarder on {node} does not work: {why}. {COST} The agent keeps trying.");
             found.push(Weakness.finding(Kind::Forwarder, text).on(node));
         } else if !unreachable.is_empty() {
             let text = format!("{node} cannot forward visitors to {}. {COST}", list(unreachable));

@@ -9,7 +9,11 @@ use stead_proto::cron::{GUARDED_FORM, PARTLY_GUARDED};
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let of_servers = facts.inspections.iter().filter(|(node, _)| facts.state.is_server(**node));
     let jobs = of_servers.flat_map(|(node, inspection)| inspection.scheduled.iter().map(|job| (*node, job)));
-    facts.group(jobs).into_iter().map(|(job, servers)| finding(job, &list(&servers)).on_all(servers)).collect()
+    facts
+        .group(jobs)
+        .into_iter()
+        .map(|(job, servers)| finding(job, &list(&servers)).on_all(servers))
+        .collect()
 }
 
 /// `job` is the path of a crontab, or the name of a timer. One without any guard may be meant for every server.

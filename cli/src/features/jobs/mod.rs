@@ -1,6 +1,6 @@
 //! What runs only on the holder.
 
-pub(crate) mod findings;
 #[cfg(target_os = "linux")]
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod section;

@@ -1,7 +1,7 @@
 //! `stead notify`: lists the recipients of notifications, and tests delivery.
 
-use super::json::RecipientState;
 use super::json::Recipient;
+use super::json::RecipientState;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until_within};
 use crate::commands::shared::session::{Session, state};
@@ -57,7 +57,11 @@ async fn show(session: &Session) -> Result<Exit, Failure> {
     let (state, exit) = state(&agreement)?;
     let all = Recipients { recipients: super::view::recipients(&agreement, state) };
     session.output.document(&all, |all| render(&all.recipients, session.output.paint))?;
-    Ok(if all.recipients.iter().any(|one| one.state == RecipientState::Failing) { Exit::Degraded } else { exit })
+    Ok(if all.recipients.iter().any(|one| one.state == RecipientState::Failing) {
+        Exit::Degraded
+    } else {
+        exit
+    })
 }
 
 async fn test(session: &Session) -> Result<Exit, Failure> {

@@ -13,7 +13,9 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         let Some(why) = failing else { continue };
         let time = span(failing_ms.unwrap_or_default());
         let text = format!("{name} has not received notifications of {waiting} incidents for {time}: {why}.");
-        found.push(Danger.finding(Kind::Notify, text).remedy("Try again with `stead notify --test`.").about(name));
+        found.push(
+            Danger.finding(Kind::Notify, text).remedy("Try again with `stead notify --test`.").about(name),
+        );
     }
     let has_arrived = state.told.values().flat_map(BTreeMap::values).any(|mark| mark.by.is_some());
     if !state.site.notify.is_empty() && !has_arrived && found.is_empty() {
@@ -29,7 +31,9 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(Risk.finding(Kind::Notify, "Nobody is notified of incidents.").remedy(remedy));
     }
     if state.site.heartbeats.is_empty() {
-        let remedy = format!("Add a [notify.NAME] with `ping`, the URL of a monitor such as healthchecks.io, {APPLY}.");
+        let remedy = format!(
+            "Add a [notify.NAME] with `ping`, the URL of a monitor such as healthchecks.io, {APPLY}."
+        );
         found.push(Advice.finding(Kind::Ping, "If all servers fail, nobody is told.").remedy(remedy));
     }
     found
@@ -42,7 +46,13 @@ fn failing_pings(facts: &Facts<'_>) -> Vec<Finding> {
         for (name, failure) in status.own.upkeep.iter().flat_map(|seen| &seen.pings) {
             let Some(why) = failure else { continue };
             let text = format!("{node} cannot send the ping of [notify.{name}]: {why}.");
-            found.push(Danger.finding(Kind::Ping, text).remedy("Check its URL in site.toml.").about(name.as_str()).on(&node));
+            found.push(
+                Danger
+                    .finding(Kind::Ping, text)
+                    .remedy("Check its URL in site.toml.")
+                    .about(name.as_str())
+                    .on(&node),
+            );
         }
     }
     found

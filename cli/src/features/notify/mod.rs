@@ -1,7 +1,7 @@
 //! Notifications of incidents.
 
-pub(crate) mod findings;
 pub(crate) mod command;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod view;

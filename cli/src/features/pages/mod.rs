@@ -1,7 +1,7 @@
 //! The site's pages on each server.
 
-pub(crate) mod findings;
 pub(crate) mod drill;
+pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;

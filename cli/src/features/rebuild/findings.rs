@@ -21,7 +21,10 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Risk.finding(Kind::Rebuild, text).remedy(choose_another));
         }
         Some(node) if state.is_server(node) => {
-            let text = format!("{} rebuilds the other servers, but runs the site and cannot rebuild itself.", policy.by);
+            let text = format!(
+                "{} rebuilds the other servers, but runs the site and cannot rebuild itself.",
+                policy.by
+            );
             found.push(advice(&text, choose_another));
         }
         Some(_) => {}
@@ -31,7 +34,10 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         && policy.sources.is_empty()
         && let Some(account) = policy.accounts().next()
     {
-        let text = format!("All new servers would be at {}, so its outage could take the whole site.", account.service);
+        let text = format!(
+            "All new servers would be at {}, so its outage could take the whole site.",
+            account.service
+        );
         found.push(advice(&text, &format!("Add a section [rebuild.for.SERVER] {APPLY}.")));
     }
     if policy.secrets.is_none() && state.site.tokens.is_none() && !state.site.token_files().is_empty() {

@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use stead_proto::features::release::scope::Scope;
-use stead_proto::features::release::{Comparison, Ending, Progress, SyncRecord};
+use stead_proto::features::release::{Comparison, Progress, SyncRecord};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::report::serves;
@@ -206,7 +206,8 @@ fn question(
     accepted: &[String],
 ) -> String {
     let from = &releases.from;
-    let differing = Vec::from_iter(releases.servers.iter().filter(|server| server.state == ReleaseState::Differs));
+    let differing =
+        Vec::from_iter(releases.servers.iter().filter(|server| server.state == ReleaseState::Differs));
     let mut sentences =
         vec![format!("The release of {from} will be the approved one, which a rebuilt server gets.")];
     if !differing.is_empty() {

@@ -1,6 +1,6 @@
 //! Finds servers with another release, and a release that a rebuilt server would not get.
 
-use super::newer::{self, Loss};
+use super::newer;
 use crate::findings::{APPLY, Facts, PlannedAbsence};
 use crate::json::Severity::{Fault, Notice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind, Severity};
@@ -52,7 +52,9 @@ fn compared_now(facts: &Facts<'_>, absence: &PlannedAbsence, node: NodeId) -> Op
     facts.agreement.status_of(node)?;
     let name = facts.state.name_of(node);
     let remedy = "Run `stead away` again in a minute, from a machine that reaches it.";
-    Some(Risk.finding(Kind::Release, format!("{name} has not compared its release.")).remedy(remedy).on(&name))
+    Some(
+        Risk.finding(Kind::Release, format!("{name} has not compared its release.")).remedy(remedy).on(&name),
+    )
 }
 
 fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Severity) -> Option<Finding> {
@@ -60,10 +62,8 @@ fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Se
     let what = comparison.describe(&other)?;
     let remedy = if comparison.problem.is_some() {
         "Then run `stead sync`.".into()
-    } else if newer::loss(state, node, comparison) == Loss::Newer {
-        newer::choice(&name, &other)
     } else {
-        "`stead sync` shows all differences, and copies if you agree.".into()
+        newer::advice(state, node, comparison)
     };
     Some(severity.finding(Kind::Release, format!("{name} {what}.")).remedy(remedy).on(&name))
 }

@@ -1,7 +1,7 @@
 //! The site's release on each server.
 
-pub(crate) mod findings;
 pub(crate) mod command;
+pub(crate) mod findings;
 #[cfg(target_os = "linux")]
 pub(crate) mod install;
 mod json;

@@ -59,9 +59,18 @@ fn has_missed_sync(state: &State, node: NodeId) -> bool {
         && state.servers_without_approved_release().contains(&node)
 }
 
+/// What to do about a difference.
+pub(super) fn advice(state: &State, node: NodeId, comparison: &Comparison) -> String {
+    match loss(state, node, comparison) {
+        Loss::Newer => choice(&state.name_of(node), &state.name_of(comparison.other)),
+        Loss::PerhapsNewer | Loss::NothingNewer => {
+            "`stead sync` shows all differences, and copies if you agree.".into()
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::view::advice;
     use super::*;
     use crate::agreement::Agreement;
     use DifferenceKind::{Changed, Extra, Missing, Newer, Rights};

@@ -12,7 +12,9 @@ pub(super) fn render(releases: &Releases) -> String {
         let mut line = |line: String| text.extend([line, "\n".into()]);
         match (server.result, &server.failure) {
             (_, Some(why)) => line(format!("The sync has failed on {node}: {why}.")),
-            (Some(SyncResult::Installed), _) => line(format!("{node} has installed the release, and its pages work.")),
+            (Some(SyncResult::Installed), _) => {
+                line(format!("{node} has installed the release, and its pages work."))
+            }
             (Some(_), _) => line(format!(
                 "{node} has installed the release, but has fetched no page. Test it with `stead drill`."
             )),

@@ -17,8 +17,11 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
     found.extend(mesh.services.iter().filter_map(failing));
     found.extend(tunnels(facts));
-    found.extend(facts.of_incidents(Fault, Kind::Configuration, |it| matches!(it, IncidentKind::Configuration(_))));
-    found.extend(facts.of_incidents(Notice, Kind::Routing, |it| matches!(it, IncidentKind::RoutingFailed(_))));
+    found.extend(
+        facts.of_incidents(Fault, Kind::Configuration, |it| matches!(it, IncidentKind::Configuration(_))),
+    );
+    found
+        .extend(facts.of_incidents(Notice, Kind::Routing, |it| matches!(it, IncidentKind::RoutingFailed(_))));
     // A drill takes only seconds. If one was aborted, its last line tells how to finish it.
     found.extend(facts.of_incidents(Notice, Kind::Drill, |it| matches!(it, IncidentKind::Drill(_))));
     found
@@ -30,13 +33,19 @@ fn not_served(endpoint: &Endpoint, services: &[Service]) -> Option<Finding> {
         EndpointState::Served => return None,
         EndpointState::HoldingPage => error_page(endpoint, services),
         EndpointState::Contested => Fault
-            .finding(Kind::Endpoint, format!("{} report at the same time that they serve {name}.", list(serving)))
+            .finding(
+                Kind::Endpoint,
+                format!("{} report at the same time that they serve {name}.", list(serving)),
+            )
             .remedy("If `stead status` still shows this, stop the agent on all but one."),
         EndpointState::Vacant => Fault
             .finding(Kind::Endpoint, format!("No server serves {name}."))
             .remedy(format!("`stead why {name}` shows the reason.")),
         EndpointState::Unsure => Fault
-            .finding(Kind::Endpoint, format!("Only {promises} of {voters} voters confirm which server serves {name}."))
+            .finding(
+                Kind::Endpoint,
+                format!("Only {promises} of {voters} voters confirm which server serves {name}."),
+            )
             .remedy(format!("`stead why {name}` shows details.")),
     };
     Some(finding.about(name))
@@ -50,13 +59,17 @@ fn error_page(endpoint: &Endpoint, services: &[Service]) -> Finding {
         }
     }
     let what = if down.is_empty() { "a service".into() } else { down.join(", ") };
-    let text = format!("Visitors of {} see the error page, because {what} fails on every server.", endpoint.name);
-    Fault.finding(Kind::ErrorPage, text).remedy("Repair it on one of them; `stead services` shows the errors.")
+    let text =
+        format!("Visitors of {} see the error page, because {what} fails on every server.", endpoint.name);
+    Fault
+        .finding(Kind::ErrorPage, text)
+        .remedy("Repair it on one of them; `stead services` shows the errors.")
 }
 
 fn failing(service: &Service) -> Option<Finding> {
     let (mut servers, mut failures) = (Vec::new(), Vec::new());
-    for at in service.nodes.iter().filter(|at| matches!(at.state, ServiceState::Down | ServiceState::Ailing)) {
+    for at in service.nodes.iter().filter(|at| matches!(at.state, ServiceState::Down | ServiceState::Ailing))
+    {
         servers.push(at.node.clone());
         failures.push(match &at.reason {
             Some(reason) => format!("{} ({reason})", at.node),
@@ -75,8 +88,9 @@ fn tunnels(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for (name, spec) in &facts.state.site.endpoints {
         let Some(connector) = spec.connector() else { continue };
-        let text =
-            format!("The tunnel of {name} was not checked: stead cannot tell whether visitors arrive through it.");
+        let text = format!(
+            "The tunnel of {name} was not checked: stead cannot tell whether visitors arrive through it."
+        );
         let remedy = format!(
             "Let an outside monitor fetch the site, and give [service.{connector}] a `check` that fails while it is not connected."
         );

@@ -10,7 +10,8 @@ use stead_proto::limits::{FREE_BYTES_MIN, FREE_INODES_MIN};
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(absence) = facts.absence else { return Vec::new() };
-    [without_forecast(facts, absence), disks(facts, absence), secrets(facts, absence), domains(absence)].concat()
+    [without_forecast(facts, absence), disks(facts, absence), secrets(facts, absence), domains(absence)]
+        .concat()
 }
 
 /// A server that does not answer at all is a fault.
@@ -50,7 +51,9 @@ fn full_disk(absence: &PlannedAbsence, node: &str, Disk { path, bytes, inodes }:
             return None;
         }
         let when = match reserve.used_per_day {
-            Some(rate) if usable.free > 0 => format!("will be full around {}, at {} a day", day(due), amount(rate)),
+            Some(rate) if usable.free > 0 => {
+                format!("will be full around {}, at {} a day", day(due), amount(rate))
+            }
             Some(_) | None => "is nearly full".into(),
         };
         let text = format!("The disk of {path} on {node} {when}; it has {} free.", amount(reserve.free));
@@ -64,7 +67,9 @@ fn full_disk(absence: &PlannedAbsence, node: &str, Disk { path, bytes, inodes }:
 fn secrets(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
     let (mut all, mut found) = (Vec::new(), Vec::new());
     for (node, forecast) in &absence.forecasts {
-        all.extend(forecast.secrets.iter().map(|file| (*node, (&file.path, &file.problem, file.expires_unix_ms))));
+        all.extend(
+            forecast.secrets.iter().map(|file| (*node, (&file.path, &file.problem, file.expires_unix_ms))),
+        );
     }
     for ((path, problem, expires), servers) in facts.group(all) {
         let names = list(&servers);

@@ -61,7 +61,10 @@ impl Facts<'_> {
     }
 
     /// Each distinct item, with the names of the servers that have it.
-    pub(crate) fn group<T: Ord>(&self, items: impl IntoIterator<Item = (NodeId, T)>) -> BTreeMap<T, Vec<String>> {
+    pub(crate) fn group<T: Ord>(
+        &self,
+        items: impl IntoIterator<Item = (NodeId, T)>,
+    ) -> BTreeMap<T, Vec<String>> {
         let mut groups: BTreeMap<T, Vec<String>> = BTreeMap::new();
         for (node, item) in items {
             groups.entry(item).or_default().push(self.state.name_of(node));
@@ -77,7 +80,8 @@ impl Facts<'_> {
         is_wanted: fn(&IncidentKind) -> bool,
     ) -> Vec<Finding> {
         let mut found = Vec::new();
-        for Incident { id, title, lines, .. } in self.mesh.incidents.iter().filter(|it| is_wanted(&it.matter)) {
+        for Incident { id, title, lines, .. } in self.mesh.incidents.iter().filter(|it| is_wanted(&it.matter))
+        {
             if let Some(last) = lines.last() {
                 found.push(severity.finding(kind, format!("{title} (incident {id}): {}", last.text)));
             }

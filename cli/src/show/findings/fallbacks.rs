@@ -41,7 +41,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut all = Vec::new();
     for (node, status) in facts.statuses() {
         let mut by_remedy: BTreeMap<String, (Stake, Vec<String>)> = BTreeMap::new();
-        for part in parts(status).into_iter().filter(|part| !part.best && part.part != stead_node::MISSING_FILE_PART) {
+        for part in
+            parts(status).into_iter().filter(|part| !part.best && part.part != stead_node::MISSING_FILE_PART)
+        {
             let (stake, names) = by_remedy.entry(part.help()).or_insert((Stake::Other, Vec::new()));
             *stake = part.stake().min(*stake);
             names.push(part.part);

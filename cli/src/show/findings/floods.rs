@@ -18,7 +18,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
     for (node, status) in facts.statuses() {
         let name = facts.state.name_of(node);
-        found.extend(of_report(facts, node, &status.own.traffic).into_iter().map(|finding| finding.on(&name)));
+        found
+            .extend(of_report(facts, node, &status.own.traffic).into_iter().map(|finding| finding.on(&name)));
     }
     found
 }
@@ -33,7 +34,11 @@ fn remedy_for(incident: &IncidentKind) -> Option<(NodeId, Kind, &'static str)> {
         return Some((node, Kind::Flood, "Its kernel filters the flood. `stead syn` shows details."));
     }
     if let IncidentKind::SensorBlind(node) = *incident {
-        return Some((node, Kind::Sensor, "`stead doctor` shows what is no longer monitored, and what to do."));
+        return Some((
+            node,
+            Kind::Sensor,
+            "`stead doctor` shows what is no longer monitored, and what to do.",
+        ));
     }
     None
 }
@@ -53,7 +58,9 @@ fn of_report(facts: &Facts<'_>, node: NodeId, seen: &TrafficSeen) -> Vec<Finding
     if !seen.blinded.is_empty() {
         let codes: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
         let text = format!("{name} has detectors without input ({}).", codes.join(", "));
-        found.push(Weakness.finding(Kind::Sensor, text).remedy(format!("`stead doctor {name}` lists its sensors.")));
+        found.push(
+            Weakness.finding(Kind::Sensor, text).remedy(format!("`stead doctor {name}` lists its sensors.")),
+        );
     }
     if let Some(what) = &seen.meddled {
         found.push(Weakness.finding(Kind::Sensor, format!("{name} was tampered with: {what}.")));

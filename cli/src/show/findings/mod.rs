@@ -50,8 +50,13 @@ const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 22] = [
 /// The most urgent first. Of `mesh`, only the tables are read.
 pub(crate) fn all(agreement: &Agreement<'_>, mesh: &Mesh, evidence: &Evidence) -> Vec<Finding> {
     let Some(state) = agreement.state() else { return servers::without_any_answer(mesh) };
-    let facts =
-        Facts { agreement, state, mesh, inspections: &evidence.inspections, absence: evidence.absence.as_ref() };
+    let facts = Facts {
+        agreement,
+        state,
+        mesh,
+        inspections: &evidence.inspections,
+        absence: evidence.absence.as_ref(),
+    };
     let mut found: Vec<Finding> = SOURCES.iter().flat_map(|source| source(&facts)).collect();
     found.sort_by_key(|finding| (finding.severity, finding.kind));
     found.dedup();

@@ -20,7 +20,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = services(facts);
     found.extend(servers(facts));
     found.extend(facts.state.site.endpoints.keys().filter_map(|name| failover(facts, absence, name)));
-    if facts.state.operators.values().filter(|operator| operator.role >= OperatorRole::Caretaker).count() < 2 {
+    if facts.state.operators.values().filter(|operator| operator.role >= OperatorRole::Caretaker).count() < 2
+    {
         let remedy = "Add a second operator: `stead operator add NAME --role caretaker --out DIR`.";
         found.push(Advice.finding(Kind::Operator, "Nobody but you can command the mesh.").remedy(remedy));
     }
@@ -41,7 +42,10 @@ fn servers(facts: &Facts<'_>) -> Option<Finding> {
         }
     }
     if let Some(first) = needed.first() {
-        let drained = state.members.values().find(|member| member.standing == Standing::Drained && member.role.serves());
+        let drained = state
+            .members
+            .values()
+            .find(|member| member.standing == Standing::Drained && member.role.serves());
         let remedy = match drained {
             Some(member) => format!("Run `stead undrain {}`.", member.name),
             None => format!(
@@ -56,7 +60,11 @@ fn servers(facts: &Facts<'_>) -> Option<Finding> {
         return None;
     }
     let remedy = "It needs three voters, and `isolate = true` under [charter]. Add one with `stead deploy --witness root@HOST --add --site site.toml`.";
-    Some(Advice.finding(Kind::Isolation, "A hostile server could not be isolated automatically.").remedy(remedy))
+    Some(
+        Advice
+            .finding(Kind::Isolation, "A hostile server could not be isolated automatically.")
+            .remedy(remedy),
+    )
 }
 
 /// The last drill or real move shows whether another server can serve. Only a drill clears a failed one, because a move tests neither
@@ -70,7 +78,9 @@ fn failover(facts: &Facts<'_>, absence: &PlannedAbsence, name: &Name) -> Option<
             let has_passed = matches!(last_line, IncidentText::DrillResult { text } if has_worked(text));
             failed_at = if has_passed { None } else { Some(closed) };
             tested_at = tested_at.max(Some(closed));
-        } else if incident.matter == IncidentKind::Move(name.clone()) && matches!(last_line, IncidentText::Serves { .. }) {
+        } else if incident.matter == IncidentKind::Move(name.clone())
+            && matches!(last_line, IncidentText::Serves { .. })
+        {
             tested_at = tested_at.max(Some(closed));
         }
     }
@@ -88,11 +98,14 @@ fn failover(facts: &Facts<'_>, absence: &PlannedAbsence, name: &Name) -> Option<
 fn services(facts: &Facts<'_>) -> Vec<Finding> {
     let (site, mut found) = (&facts.state.site, Vec::new());
     for (name, _) in site.endpoints.iter().filter(|(_, spec)| spec.services.is_empty()) {
-        let text = format!("Nothing checks the application behind {name}, so its failure would not move the site.");
+        let text =
+            format!("Nothing checks the application behind {name}, so its failure would not move the site.");
         let remedy = format!("Add a [service.NAME], and `services` under [endpoint.{name}], {APPLY}.");
         found.push(Risk.finding(Kind::HealthCheck, text).remedy(remedy).about(name.as_str()));
     }
-    for (name, _) in site.services.iter().filter(|(_, service)| service.restart.is_none() && service.job.is_none()) {
+    for (name, _) in
+        site.services.iter().filter(|(_, service)| service.restart.is_none() && service.job.is_none())
+    {
         let text = format!("stead may not restart the service {name} if it hangs.");
         let remedy = format!("Add `restart` under [service.{name}] {APPLY}.");
         found.push(Advice.finding(Kind::Restart, text).remedy(remedy).about(name.as_str()));

@@ -3,7 +3,9 @@
 use super::Facts;
 use crate::agreement::node_name;
 use crate::json::Severity::{Danger, Fault, Notice, Unchecked, Weakness};
-use crate::json::{EndpointState, Finding, FindingKind as Kind, IntegrityState, Liveness, Mesh, Node, Opinion};
+use crate::json::{
+    EndpointState, Finding, FindingKind as Kind, IntegrityState, Liveness, Mesh, Node, Opinion,
+};
 use crate::words::{date, list, span};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
@@ -43,7 +45,8 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
         let remedy = "If this lasts longer than a few seconds, check UDP port 7832 between the servers.";
         return leader.is_none().then(|| Fault.finding(Kind::Quorum, "There is no leader.").remedy(remedy));
     }
-    let served = endpoints.iter().find(|endpoint| endpoint.state == EndpointState::Served && endpoint.voters == 2);
+    let served =
+        endpoints.iter().find(|endpoint| endpoint.state == EndpointState::Served && endpoint.voters == 2);
     if let Some(holder) = served.and_then(|endpoint| endpoint.holder.as_ref()) {
         let text = format!(
             "Only one of two voters answers. While {holder} serves alone, nothing can be changed, and a restart of {holder} takes the \
@@ -61,9 +64,12 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
 fn of_server(facts: &Facts<'_>, node: &Node) -> Vec<Finding> {
     let name = &node.name;
     if let Some(isolation) = &node.cut_off {
-        let text = format!("{name} was isolated by {} (incident {}).", list(&isolation.by), isolation.incident);
-        let remedy =
-            format!("`stead cases` shows why. {} Or remove it with `stead remove {name}`.", after_isolation(name));
+        let text =
+            format!("{name} was isolated by {} (incident {}).", list(&isolation.by), isolation.incident);
+        let remedy = format!(
+            "`stead cases` shows why. {} Or remove it with `stead remove {name}`.",
+            after_isolation(name)
+        );
         return vec![Fault.finding(Kind::Isolated, text).remedy(remedy)];
     }
     let mut found = standing(node);
@@ -97,7 +103,9 @@ fn standing(node: &Node) -> Vec<Finding> {
     }
     if node.drained {
         let text = format!("{name} is drained and serves nothing.");
-        found.push(Notice.finding(Kind::Drained, text).remedy(format!("After maintenance: `stead undrain {name}`.")));
+        found.push(
+            Notice.finding(Kind::Drained, text).remedy(format!("After maintenance: `stead undrain {name}`.")),
+        );
     }
     if node.probation_until_unix_ms.is_some() {
         let text = format!("{name} is on probation: until that ends, it neither votes nor serves.");
@@ -111,7 +119,10 @@ fn answer(node: &Node) -> Option<Finding> {
     Some(match node.opinion {
         Opinion::Agrees => return None,
         Opinion::Silent if node.liveness == Some(Liveness::Up) => Fault
-            .finding(Kind::Silent, format!("{name} answers the other servers, but not this machine ({details})."))
+            .finding(
+                Kind::Silent,
+                format!("{name} answers the other servers, but not this machine ({details})."),
+            )
             .remedy("Check the network between them."),
         Opinion::Silent => Fault
             .finding(Kind::Silent, format!("{name} does not answer ({details})."))
@@ -119,9 +130,8 @@ fn answer(node: &Node) -> Option<Finding> {
         Opinion::Differs => Fault
             .finding(Kind::Diverged, format!("The data of {name} differs: {details}."))
             .remedy("If this lasts, restart its agent. The site does not depend on it."),
-        Opinion::Behind => {
-            Weakness.finding(Kind::Behind, format!("{name} is behind: it {details}. It catches up by itself."))
-        }
+        Opinion::Behind => Weakness
+            .finding(Kind::Behind, format!("{name} is behind: it {details}. It catches up by itself.")),
     })
 }
 
@@ -130,8 +140,9 @@ fn vote(mesh: &Mesh, node: &Node) -> Option<Finding> {
     if node.votes {
         // It may have forgotten a promise, and waits until that has expired.
         let seconds = node.votes_in_ms.filter(|_| !mesh.endpoints.is_empty())?.div_ceil(1_000);
-        let text =
-            format!("{name} has just started, and votes in {seconds} s. Until then, a takeover may have to wait for it.");
+        let text = format!(
+            "{name} has just started, and votes in {seconds} s. Until then, a takeover may have to wait for it."
+        );
         return Some(Fault.finding(Kind::Vote, text));
     }
     let is_due = matches!(node.role, Some(Role::Voter | Role::Witness))
@@ -155,7 +166,11 @@ fn links(facts: &Facts<'_>, node: &Node) -> Vec<Finding> {
         found.push(Weakness.finding(Kind::Link, format!("{name}: {why}")));
     }
     if matches!(node.liveness, Some(Liveness::Cut | Liveness::Lost)) {
-        found.push(Weakness.finding(Kind::Link, format!("{name} cannot reach most other servers.")).remedy(CHECK_PORT));
+        found.push(
+            Weakness
+                .finding(Kind::Link, format!("{name} cannot reach most other servers."))
+                .remedy(CHECK_PORT),
+        );
     }
     let mut unheard = Vec::new();
     for (peer, reach) in &status.own.reach {
@@ -175,7 +190,11 @@ fn links(facts: &Facts<'_>, node: &Node) -> Vec<Finding> {
 fn copied(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
     let at = facts.statuses().find_map(|(_, status)| status.own.reach_of(NodeId(node.id))?.copy)?;
     let text = format!("{} has a copy: the server at {at} uses the same key, and is refused.", node.name);
-    Some(Danger.finding(Kind::Copied, text).remedy("Switch the copy off, or delete its data and add it as a new server."))
+    Some(
+        Danger
+            .finding(Kind::Copied, text)
+            .remedy("Switch the copy off, or delete its data and add it as a new server."),
+    )
 }
 
 fn hosts(mesh: &Mesh) -> Vec<Finding> {

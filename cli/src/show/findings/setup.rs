@@ -13,7 +13,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         missing.extend(parts.map(|part| (node, &part.remedy)));
     }
     for (what, servers) in facts.group(missing) {
-        found.push(Fault.finding(Kind::MissingFile, format!("On {}, {what}.", list(&servers))).on_all(servers));
+        found.push(
+            Fault.finding(Kind::MissingFile, format!("On {}, {what}.", list(&servers))).on_all(servers),
+        );
     }
     if is_interim(facts.state) {
         let text = "The first deployment has not applied all of your site file, and the firewall is off.";

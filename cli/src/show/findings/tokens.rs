@@ -40,8 +40,14 @@ fn ignored_address(facts: &Facts<'_>, Member { id, name, .. }: &Member) -> Optio
     if facts.state.site.tokens.as_ref()?.addresses.contains_key(name) {
         return None;
     }
-    let (forwarder, signed) = (facts.agreement.recent_report_of(*id)?.forwarder.as_ref()?, facts.state.signed_addresses(*id));
+    let (forwarder, signed) =
+        (facts.agreement.recent_report_of(*id)?.forwarder.as_ref()?, facts.state.signed_addresses(*id));
     let address = forwarder.public.difference(&signed).next()?;
     let text = format!("{name} has {address} in `public`, which the token server ignores.");
-    Some(Advice.finding(Kind::Tokens, text).remedy(format!("Add addresses.{name} under [tokens].")).on(name.as_str()))
+    Some(
+        Advice
+            .finding(Kind::Tokens, text)
+            .remedy(format!("Add addresses.{name} under [tokens]."))
+            .on(name.as_str()),
+    )
 }

@@ -26,15 +26,16 @@ pub use endpoint::{Endpoint, Routing, Takeover, Trouble};
 pub use finding::{Finding, FindingKind, Severity};
 pub use host::{FileChange, Host};
 pub use report::{
-    NodeCondition, NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
+    NodeCondition, NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode,
+    TimelineInterval, Unserved,
 };
 pub use traffic::{
     DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
 pub(crate) use word::word_enums;
 pub use word::{
-    Alarm, DetectorLevel, EndpointState, FirewallState, IntegrityState, Liveness, Opinion, Posture, RoutingState,
-    Sanction, ServiceState, Verdict,
+    Alarm, DetectorLevel, EndpointState, FirewallState, IntegrityState, Liveness, Opinion, Posture,
+    RoutingState, Sanction, ServiceState, Verdict,
 };
 
 use serde::Serialize;

@@ -64,6 +64,8 @@ pub struct Outage {
     pub to_unix_ms: u64,
     /// The total outage within it.
     pub unserved_ms: u64,
+    /// What happened at that time, by the incidents; `null` if none is stored.
+    pub cause: Option<String>,
 }
 
 /// A node during the period.

@@ -1,14 +1,15 @@
 //! The status of the mesh, its endpoints and incidents as text.
 
-use stead_proto::roster::Role;
 use super::paint::{Paint, tone};
 use super::table::Table;
 use crate::features::{backup, certificates, database, files, forwarding, pages};
-use crate::json::{Absence, Endpoint, Incident, Mesh, Node, health_word, Liveness, Finding, Severity};
+use crate::json::{Absence, Endpoint, Finding, Incident, Liveness, Mesh, Node, Severity, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
+use stead_proto::roster::Role;
 
-pub(super) const NO_ENDPOINTS: &str = "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n";
+pub(super) const NO_ENDPOINTS: &str =
+    "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n";
 
 /// The health, and what else concerns the whole mesh.
 pub(super) fn headline(mesh: &Mesh, paint: Paint) -> String {

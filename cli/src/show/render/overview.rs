@@ -5,8 +5,8 @@
 use super::mesh::{NO_ENDPOINTS, advice, headline, not_checked};
 use super::paint::{Paint, Tone};
 use crate::json::{
-    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesKind, FilesState, Mesh, PageState,
-    RoutingState, ServiceState, Takeover,
+    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesKind, FilesState, Mesh,
+    PageState, RoutingState, ServiceState, Takeover,
 };
 use crate::words::{ago, list, span};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,9 @@ fn trouble_of_holder(mesh: &Mesh, endpoint: &Endpoint, holder: &str) -> Option<S
 fn standby(Takeover { endpoint, by, cold }: &Takeover, paint: Paint) -> String {
     match by {
         None => format!("{} could take over {endpoint} now", paint.word(Tone::Bad, "no server")),
-        Some(server) if *cold => format!("{server} could take over {endpoint}, after it has started the application"),
+        Some(server) if *cold => {
+            format!("{server} could take over {endpoint}, after it has started the application")
+        }
         Some(server) => format!("{server} could take over {endpoint}"),
     }
 }
@@ -119,7 +121,8 @@ fn backups(all: &[Backup], now_unix_ms: u64) -> Vec<String> {
     let (mut lines, mut good, mut made, mut proven) = (Vec::new(), Vec::new(), u64::MAX, Some(u64::MAX));
     for name in names {
         let on_servers = || all.iter().filter(|backup| backup.name == name);
-        let Some(newest) = on_servers().filter_map(|backup| Some(backup.newest.as_ref()?.unix_ms)).max() else {
+        let Some(newest) = on_servers().filter_map(|backup| Some(backup.newest.as_ref()?.unix_ms)).max()
+        else {
             lines.push(format!("of {name}: none is known"));
             continue;
         };
@@ -132,7 +135,8 @@ fn backups(all: &[Backup], now_unix_ms: u64) -> Vec<String> {
         proven = proven.min(on_servers().filter_map(|backup| backup.proven_unix_ms).max());
     }
     if !good.is_empty() {
-        let proof = proven.map_or_else(|| "not yet restored".into(), |at| format!("restored {}", ago(at, now_unix_ms)));
+        let proof = proven
+            .map_or_else(|| "not yet restored".into(), |at| format!("restored {}", ago(at, now_unix_ms)));
         lines.push(format!("of {}: {}, and {proof} as a proof", list(&good), ago(made, now_unix_ms)));
     }
     if lines.is_empty() { vec!["none".into()] } else { lines }
@@ -155,11 +159,25 @@ mod tests {
 
     fn add_data(mesh: &mut Mesh) {
         let (primary, state) = (Some("a".into()), DatabaseState::Protected);
-        mesh.databases.push(Database { name: "db".into(), port: 6432, state, primary, servers: vec![], problems: vec![] });
+        mesh.databases.push(Database {
+            name: "db".into(),
+            port: 6432,
+            state,
+            primary,
+            servers: vec![],
+            problems: vec![],
+        });
         for (name, kind) in [("uploads", FilesKind::Directory), ("queue", FilesKind::Redis)] {
             for node in ["a", "b"] {
-                let (name, node, state, behind_ms) = (name.to_owned(), node.to_owned(), FilesState::Ok, Some(1_200));
-                let newest = Snapshot { id: String::new(), node: node.clone(), from: "a".into(), unix_ms: NOW_UNIX_MS - 720_000, bytes: 9 };
+                let (name, node, state, behind_ms) =
+                    (name.to_owned(), node.to_owned(), FilesState::Ok, Some(1_200));
+                let newest = Snapshot {
+                    id: String::new(),
+                    node: node.clone(),
+                    from: "a".into(),
+                    unix_ms: NOW_UNIX_MS - 720_000,
+                    bytes: 9,
+                };
                 mesh.backups.push(Backup {
                     name: name.clone(),
                     node: node.clone(),
@@ -172,7 +190,18 @@ mod tests {
                     restorable_unix_ms: None,
                     problem: None,
                 });
-                mesh.files.push(Files { name, kind, node, state, count: 1, bytes: 9, skipped: 0, waiting: 0, behind_ms, problem: None });
+                mesh.files.push(Files {
+                    name,
+                    kind,
+                    node,
+                    state,
+                    count: 1,
+                    bytes: 9,
+                    skipped: 0,
+                    waiting: 0,
+                    behind_ms,
+                    problem: None,
+                });
             }
         }
     }
@@ -187,7 +216,8 @@ mod tests {
 
     #[test]
     fn the_overviews_of_sites_in_trouble() {
-        let all = [sample::silent(&[2]), sample::silent(&[3]), sample::holding_page(), sample::wrong_standby()];
+        let all =
+            [sample::silent(&[2]), sample::silent(&[3]), sample::holding_page(), sample::wrong_standby()];
         insta::assert_snapshot!(all.map(|answers| shown(&answers, |mesh| mesh.findings.clear())).join("\n"));
     }
 
@@ -195,7 +225,9 @@ mod tests {
     fn no_standby_is_promised_if_the_holders_loss_would_take_the_majority_or_the_pages() {
         let by = |answers: &Answers| view::takeovers(&Agreement::of(answers))[0].by.clone();
         assert_eq!(by(&sample::healthy()), Some("b".into()));
-        for answers in [sample::silent(&[2]), sample::silent(&[3]), sample::wrong_standby(), sample::holding_page()] {
+        for answers in
+            [sample::silent(&[2]), sample::silent(&[3]), sample::wrong_standby(), sample::holding_page()]
+        {
             assert_eq!(by(&answers), None);
         }
     }

@@ -1,7 +1,7 @@
 //! Floods and detector findings as text, and sparklines of rates.
 
 use super::paint::{Paint, tone};
-use crate::json::{DetectorState, InboundFlood, OutboundFlood, Traffic, DetectorLevel, Opinion, Posture};
+use crate::json::{DetectorLevel, DetectorState, InboundFlood, Opinion, OutboundFlood, Posture, Traffic};
 use crate::words::{ago, span};
 
 /// The minimum scale of a sparkline, so that single connections do not look like peaks.

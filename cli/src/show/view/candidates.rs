@@ -44,7 +44,7 @@ pub(super) fn candidates(
             (false, true, true) => Verdict::Able,
             (false, true, false) => {
                 next_taken = true;
-Verdict::Next
+                Verdict::Next
             }
         };
         let reasons =

@@ -1,7 +1,7 @@
 //! Accusations and isolations, with node names instead of IDs.
 
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode, self};
+use crate::json::{self, Accusation, Accused, Cases, Fence, IsolatedNode};
 use crate::words::terminal_safe;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::features::fence::Fencing;

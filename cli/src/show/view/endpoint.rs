@@ -2,7 +2,7 @@
 
 use super::candidates::candidates;
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Endpoint, Routing, Trouble, EndpointState, RoutingState, Verdict};
+use crate::json::{Endpoint, EndpointState, Routing, RoutingState, Trouble, Verdict};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::routing::Progress;
 use stead_proto::site::{Driver, EndpointSpec};

@@ -1,7 +1,7 @@
 //! Each server's firewall, system files and access checks.
 
 use crate::agreement::Agreement;
-use crate::json::{FileChange, Host, FirewallState, IntegrityState};
+use crate::json::{FileChange, FirewallState, Host, IntegrityState};
 use crate::words::terminal_safe;
 use stead_proto::features::integrity::baseline::{self, Item};
 use stead_proto::id::NodeId;

@@ -20,7 +20,6 @@ pub(crate) use cases::cases;
 pub(crate) use endpoint::routes_to;
 pub(crate) use host::{file_change, hosts};
 pub(crate) use incident::{incident, incidents};
-pub(crate) use node::node;
 pub(crate) use rates::{SAMPLES_MAX, Trace, Traces};
 pub(crate) use takeovers::takeovers;
 pub(crate) use traffic::syn;
@@ -70,7 +69,8 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         advice: Vec::new(),
     };
     mesh.findings = findings::all(agreement, &mesh, &Evidence::default());
-    mesh.advice = mesh.findings.iter().filter(|finding| needs_attention(finding)).map(Finding::line).collect();
+    mesh.advice =
+        mesh.findings.iter().filter(|finding| needs_attention(finding)).map(Finding::line).collect();
     if !agreement.quorum {
         mesh.health = Health::NoQuorum;
     } else if mesh.findings.iter().any(|finding| finding.severity.fails_status()) {
@@ -88,7 +88,8 @@ pub(crate) fn faults(agreement: &Agreement<'_>) -> Vec<Finding> {
 
 /// What the kernel of a server lacks is left to `stead doctor`, and a server that is behind catches up in a moment.
 fn needs_attention(finding: &Finding) -> bool {
-    finding.severity <= Severity::Notice && !matches!(finding.kind, FindingKind::Fallback | FindingKind::Behind)
+    finding.severity <= Severity::Notice
+        && !matches!(finding.kind, FindingKind::Fallback | FindingKind::Behind)
 }
 
 /// All nodes, by ID.

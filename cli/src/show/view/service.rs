@@ -40,12 +40,16 @@ fn at(agreement: &Agreement<'_>, member: &Member, service: &service::Service) ->
     let is_stopped =
         service.job.as_ref().zip(report).is_some_and(|(job, (_, report))| !report.holds(&job.endpoint));
     let (state, reason) = match seen.map(|(_, seen)| seen) {
-        Some(ServiceSeen::Healthy) if is_stopped => (ServiceState::Standby, Some("it runs only on the holder".into())),
+        Some(ServiceSeen::Healthy) if is_stopped => {
+            (ServiceState::Standby, Some("it runs only on the holder".into()))
+        }
         Some(ServiceSeen::Healthy) => (ServiceState::Healthy, None),
         Some(ServiceSeen::Ailing(why)) => (ServiceState::Ailing, Some(why.clone())),
         Some(ServiceSeen::Down(why)) => (ServiceState::Down, Some(why.clone())),
         Some(ServiceSeen::Unknown) => (ServiceState::Unknown, Some("not enough health checks yet".into())),
-        None if report.is_some() => (ServiceState::Unknown, Some("the server has not reported this service yet".into())),
+        None if report.is_some() => {
+            (ServiceState::Unknown, Some("the server has not reported this service yet".into()))
+        }
         None => (ServiceState::Unknown, Some("the server does not answer".into())),
     };
     let age_ms = report.map(|(age, _)| age).filter(|age| *age > 0);

@@ -2,7 +2,10 @@
 
 use super::node::node;
 use crate::agreement::{Agreement, NodeAnswer, node_name};
-use crate::json::{DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic, Alarm, DetectorLevel, Posture};
+use crate::json::{
+    Alarm, DetectorLevel, DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Posture, Syn,
+    TopDestination, Traffic,
+};
 use crate::words::terminal_safe;
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, ThrottleState, TrafficSeen};

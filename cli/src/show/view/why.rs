@@ -3,7 +3,7 @@
 use super::candidates::candidates;
 use super::{endpoint, incident};
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Promise, Why, EndpointState, Verdict};
+use crate::json::{EndpointState, Promise, Verdict, Why};
 use stead_proto::id::Name;
 use stead_proto::incident::IncidentKind;
 

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use stead_proto::time::Span;
 
 use stead_proto::codec;
 use stead_proto::history::{History, HistorySample, Series};
@@ -39,6 +40,11 @@ impl HistoryFile {
         let now_unix_ms = clock::unix_ms();
         let absent_unix_ms = history.end_unix_ms().unwrap_or(now_unix_ms)..now_unix_ms;
         Self { history: Arc::new(Mutex::new(history)), file, absent_unix_ms }
+    }
+
+    /// For how long the agent did not run before this start.
+    pub(crate) const fn absence(&self) -> Span {
+        Span::from_ms(self.absent_unix_ms.end.saturating_sub(self.absent_unix_ms.start))
     }
 
     pub(crate) fn add(&self, sample: &HistorySample) {

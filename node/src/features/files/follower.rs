@@ -13,7 +13,7 @@ use super::batch::{self, Batch};
 use super::job::PATIENCE;
 use super::messages::{Answer, Cursor, Question};
 use super::peer::{Peer, ReadAhead};
-use super::replica::{Progress, Replica};
+use super::replica::{Merged, Progress, Replica};
 
 /// No more changes are read while so many wait.
 const WAITING_MAX: usize = 10_000;
@@ -175,12 +175,12 @@ impl Follower {
             self.failure.get_or_insert_with(|| (path.clone(), crate::base::disk::explain(error)));
         }
         match taken {
-            Ok(true) => self.has_progress = true,
+            Ok(Merged::Done) => self.has_progress = true,
             // That says nothing about this file.
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 self.waiting.push_back(Change { was_batched: false, ..change });
             }
-            Ok(false) | Err(_) => self.waiting.push_back(Change { has_failed: true, ..change }),
+            Ok(Merged::TryAgain) | Err(_) => self.waiting.push_back(Change { has_failed: true, ..change }),
         }
     }
 

@@ -21,7 +21,7 @@ use super::batch::Batch;
 use super::follower::Follower;
 use super::messages::{Answer, CHUNK_BYTES, FILES_PER_READ_MAX, Question};
 use super::peer::{Peer, Pending};
-use super::replica::{Braking, Replica};
+use super::replica::{Braking, Merged, Replica};
 
 const NOBODY: u32 = 65_534;
 
@@ -514,10 +514,10 @@ fn a_hostile_peer_gets_through_no_link_and_installs_no_false_content() {
     };
     assert_eq!(
         [offer("link/a", 1, b"evil"), offer("a", u64::MAX, b"evil"), offer("a", 1, b"good")],
-        [None, None, Some(false)]
+        [None, None, Some(Merged::TryAgain)]
     );
     assert!(server.files().is_empty() && read_all(&outside).is_empty());
-    assert_eq!(offer("a", 1, b"evil, and more"), Some(true));
+    assert_eq!(offer("a", 1, b"evil, and more"), Some(Merged::Done));
     assert_eq!(
         fs::metadata(server.path("a")).map(|file| (file.len(), file.mode() & 0o7000)).unwrap(),
         (4, 0)

@@ -4,12 +4,15 @@
 //! sender's signed [`Delivery`]; until then the leader retries. If the sender is isolated soon afterwards,
 //! the notification is sent again, because its claim may be false.
 
+pub(crate) mod downtime;
 pub mod heartbeat;
 pub(crate) mod outbox;
 mod planned;
 pub(crate) mod second_sender;
 pub mod spec;
 mod state;
+mod story;
+mod wording;
 
 use crate::id::{Name, NodeId};
 use crate::incident::Incident;

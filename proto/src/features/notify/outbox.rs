@@ -1,17 +1,21 @@
-//! Schedules and formats the leader's notifications of incidents.
+//! Schedules the leader's notifications of incidents.
 //!
-//! A notification is delayed briefly, so that a short incident needs one message rather than two. Repeats of
-//! the same matter within ten minutes are held back and sent together, unless the site is down. A planned move
-//! sends nothing. Many simultaneous incidents are combined in one message. A failed delivery is retried with
-//! backoff for as long as the incident is stored.
+//! Failures of the site are told as [stories](super::story), and what an operator has [ordered](super::planned) is not told at all.
+//! Any other incident is delayed briefly, so that a short one needs one message rather than two. Repeats of the same matter within ten
+//! minutes are held back and sent together, unless the site is down. A failed delivery is retried with backoff for as long as the
+//! incident is stored.
 //!
 //! Without a majority there is no leader, and nothing can be committed. One of the remaining nodes then sends one notification
 //! by itself.
 //!
 //! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
+use super::downtime::{Downtime, Outage};
+use super::planned::Orders;
 use super::second_sender::{Facts, Second, SecondSender};
 use super::spec::Channel;
+use super::story::{self, Entry, Story};
+use super::wording::{self, Message};
 use crate::command::Command;
 use crate::features::notify::{
     Delivery, Notification, PendingNotification, Phase, RecipientSeen, Undelivered,
@@ -31,12 +35,12 @@ use alloc::{
     string::String,
     vec::Vec,
 };
-use core::fmt::Write as _;
+use core::ops::RangeInclusive;
 
 /// More simultaneous matters than this are combined in one notification.
 const SINGLY_MAX: usize = 3;
-/// The most lines of one incident in a notification.
-const LINES_MAX: usize = 8;
+/// A new leader tells of an outage that has ended less than this time ago.
+const NEWS_FOR: Span = Span::from_ms(30_000);
 
 /// Changed files do not heal by themselves, so their notification waits only for the incident's lines.
 const BREAK_IN_AFTER: Span = Span::from_ms(500);
@@ -57,6 +61,10 @@ struct Recipient {
     in_flight: Vec<((u64, Phase), IncidentKind)>,
     /// Delivered, but not yet recorded in the log.
     delivered: BTreeSet<(u64, Phase)>,
+    /// `None` until this node is the leader.
+    heard: Option<Heard>,
+    /// The same once the notification in flight has arrived.
+    heard_in_flight: Option<Heard>,
     failing: Option<Failing>,
     alone: Alone,
     second: SecondSender,
@@ -81,43 +89,69 @@ struct Failing {
     why: String,
 }
 
+/// What a recipient last heard about the site's availability.
+#[derive(Clone, Copy, Debug, Default)]
+struct Heard {
+    at: Instant,
+    is_down: bool,
+}
+
+/// One notification to send.
+struct Due<'i> {
+    pending: Vec<PendingNotification<'i>>,
+    message: Message,
+    /// `None` unless it tells a story.
+    heard: Option<Heard>,
+}
+
 /// The delivery state of all recipients.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox(BTreeMap<Name, Recipient>);
+pub(crate) struct Outbox {
+    recipients: BTreeMap<Name, Recipient>,
+    /// The log index of the last sync that this node has seen as the leader, and when it ran.
+    sync: Option<(u64, RangeInclusive<u64>)>,
+    /// When this node last acted as the leader.
+    led: Instant,
+}
 
 impl Outbox {
     /// Sends the notifications that are due. Called only on the leader.
-    pub(crate) fn send_due(&mut self, state: &State, now: Now, out: &mut Vec<Effect>) {
+    pub(crate) fn send_due(&mut self, state: &State, downtime: &Downtime, now: Now, out: &mut Vec<Effect>) {
         let site = &state.site.notify;
-        self.0.retain(|name, _| site.contains_key(name));
+        self.recipients.retain(|name, _| site.contains_key(name));
+        self.follow_sync(state, now.unix_ms);
+        let has_paused = now.at.since(self.led) > NEWS_FOR;
+        self.led = now.at;
+        let orders = Orders { state, sync_unix_ms: self.sync.as_ref().map(|(_, time)| time.clone()) };
         for (name, channel) in site {
-            let recipient = self.0.entry(name.clone()).or_default();
-            let mut pending = state.pending_notifications(name);
-            recipient.update_pending(now.at, &pending);
-            let is_planned =
-                |one: &mut PendingNotification<'_>| !one.begun && state.is_planned(one.incident, now.unix_ms);
-            // The log records these as delivered, so that no later leader judges them again.
-            let planned = pending.extract_if(.., is_planned).filter(|one| one.phase == Phase::Over);
-            recipient.delivered.extend(planned.map(|one| one.key()));
-            if recipient.is_busy(now.at) {
-                continue;
+            let recipient = self.recipients.entry(name.clone()).or_default();
+            if has_paused {
+                // Another leader has told what happened meanwhile.
+                recipient.heard = None;
             }
-            let due = recipient.due(now.at, &pending);
-            if due.is_empty() {
-                continue;
-            }
-            recipient.in_flight = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
-            let notification = notification(state, name, channel, &due);
-            out.push(Effect::Task(Task::Notify(Box::new(notification))));
+            let Some(due) = recipient.due(name, &orders, downtime, now) else { continue };
+            recipient.in_flight =
+                due.pending.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
+            recipient.heard_in_flight = due.heard;
+            out.push(Effect::Task(Task::Notify(Box::new(notification(state, name, channel, &due)))));
         }
+    }
+
+    fn follow_sync(&mut self, state: &State, unix_ms: u64) {
+        let Some(sync) = state.releases.sync.as_ref().filter(|_| state.is_syncing()) else { return };
+        let began = match &self.sync {
+            Some((index, time)) if *index == sync.index => *time.start(),
+            Some(_) | None => unix_ms,
+        };
+        self.sync = Some((sync.index, began..=unix_ms));
     }
 
     /// Sends what the [second sender](super::second_sender) finds due. Called on every voter.
     pub(crate) fn send_as_second(&mut self, facts: &Facts<'_>, out: &mut Vec<Effect>) {
         let state = facts.state;
-        self.0.retain(|name, _| state.site.notify.contains_key(name));
+        self.recipients.retain(|name, _| state.site.notify.contains_key(name));
         for (to, channel) in &state.site.notify {
-            let recipient = self.0.entry(to.clone()).or_default();
+            let recipient = self.recipients.entry(to.clone()).or_default();
             let due = recipient.second.step(facts, to).filter(|_| !recipient.is_busy(facts.now.at));
             let Some(Second { kind, title, text }) = due else { continue };
             let key = format!("{}-{}-{}", short_cluster(state), kind.traits().word, facts.now.unix_ms);
@@ -146,7 +180,7 @@ impl Outbox {
         let voters = &state.config.voters;
         let silent: Vec<NodeId> = voters.iter().copied().filter(|voter| is_silent(*voter)).collect();
         if voters.len() - silent.len() >= state.config.majority() {
-            let told = self.0.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
+            let told = self.recipients.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
             return told.for_each(|recipient| recipient.alone = Alone::Unsent);
         }
         // Of the nodes that hear each other, the first speaks for all.
@@ -155,15 +189,18 @@ impl Outbox {
         }
         let since = silent.iter().map(|node| heard(*node)).max().unwrap_or(started);
         for (to, channel) in &state.site.notify {
-            let recipient = self.0.entry(to.clone()).or_default();
+            let recipient = self.recipients.entry(to.clone()).or_default();
             if recipient.alone != Alone::Unsent || recipient.is_busy(now) {
                 continue;
             }
             recipient.alone = Alone::Sending;
             let silent: Vec<String> = silent.iter().map(|node| state.name_of(*node)).collect();
             let (me, silent) = (state.name_of(me), silent.join(", "));
-            let (title, text) =
-                if serves_alone { serving_alone(&me, &silent) } else { without_majority(&me, &silent) };
+            let (title, text) = if serves_alone {
+                wording::serving_alone(&me, &silent)
+            } else {
+                wording::without_majority(&me, &silent)
+            };
             out.push(Effect::Task(Task::Notify(Box::new(Notification {
                 to: to.clone(),
                 channel: channel.clone(),
@@ -177,9 +214,9 @@ impl Outbox {
 
     /// Records the result of a [`Task::Notify`]. Returns whether the recipient still exists.
     pub(crate) fn take_result(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) -> bool {
-        let Some(recipient) = self.0.get_mut(to) else { return false };
+        let Some(recipient) = self.recipients.get_mut(to) else { return false };
         let flown = core::mem::take(&mut recipient.in_flight);
-        let before = recipient.failing.take();
+        let (before, heard) = (recipient.failing.take(), recipient.heard_in_flight.take());
         if recipient.alone == Alone::Sending {
             recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
         }
@@ -194,6 +231,7 @@ impl Outbox {
             let next = now.after(wait.max(wanted.min(NOTIFY_RETRY_MAX)));
             recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why) });
         } else {
+            recipient.heard = heard.or(recipient.heard);
             for (key, kind) in flown {
                 recipient.delivered.insert(key);
                 recipient.last.insert(kind, now);
@@ -213,7 +251,7 @@ impl Outbox {
                 key.sign_for(state.cluster, state.version, &Delivery { to: to.clone(), told }).ok()?;
             Some(Command::Delivered(signed))
         };
-        self.0.iter().filter_map(delivery).collect()
+        self.recipients.iter().filter_map(delivery).collect()
     }
 
     /// The delivery status of each recipient.
@@ -223,7 +261,7 @@ impl Outbox {
             waiting: u32::try_from(recipient.seen.len()).unwrap_or(u32::MAX),
             failing: recipient.failing.as_ref().map(|f| (f.why.clone(), now.since(f.since).as_ms())),
         };
-        self.0.iter().map(seen).collect()
+        self.recipients.iter().map(seen).collect()
     }
 }
 
@@ -231,6 +269,7 @@ impl Recipient {
     /// Whether a notification is in flight or a retry is not due yet.
     fn is_busy(&self, now: Instant) -> bool {
         !self.in_flight.is_empty()
+            || self.heard_in_flight.is_some()
             || self.alone == Alone::Sending
             || self.second_in_flight.is_some()
             || self.failing.as_ref().is_some_and(|failing| now < failing.next)
@@ -247,114 +286,106 @@ impl Recipient {
         self.last.retain(|_, at| now.since(*at) < NOTIFY_QUIET);
     }
 
-    /// The incidents for the next notification.
-    fn due<'i>(&self, now: Instant, pending: &[PendingNotification<'i>]) -> Vec<PendingNotification<'i>> {
-        let ripe = |one: &PendingNotification<'_>| {
+    /// The next notification. What needs none counts as delivered, so that no later leader judges it again.
+    fn due<'i>(&mut self, to: &Name, orders: &Orders<'i>, downtime: &Downtime, now: Now) -> Option<Due<'i>> {
+        let state = orders.state;
+        let pending = state.pending_notifications(to);
+        self.update_pending(now.at, &pending);
+        let (mut entries, mut others) = (Vec::new(), Vec::new());
+        for one in pending {
             let kind = &one.incident.matter;
-            let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
-            let is_break_in = kind.traits().urgency == Urgency::BreakIn;
-            let ripe = now.since(seen) >= if is_break_in { BREAK_IN_AFTER } else { NOTIFY_AFTER }
-                || *kind == IncidentKind::Trial;
-            // The end of an incident is not held back if its start was sent.
-            let quiet = self.last.contains_key(kind)
-                && !one.begun
-                && !kind.is_outage()
-                && *kind != IncidentKind::Trial;
-            ripe && !quiet && !self.delivered.contains(&one.key())
-        };
-        let due: Vec<PendingNotification<'i>> = pending.iter().copied().filter(ripe).collect();
-        let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
-        if kinds.len() > SINGLY_MAX {
-            return due;
+            let waited = now.at.since(self.seen.get(&one.key()).copied().unwrap_or(now.at));
+            let entry = Entry { pending: one, waited, is_repeat: self.last.contains_key(kind) && !one.begun };
+            if self.delivered.contains(&one.key()) {
+                continue;
+            } else if !story::is_part(kind) {
+                others.push(entry);
+            } else if one.begun || !orders.explain(one.incident, now.unix_ms) {
+                entries.push(entry);
+            } else if one.phase == Phase::Over {
+                self.delivered.insert(one.key());
+            }
         }
-        let Some(first) = due.first().map(|one| &one.incident.matter) else { return Vec::new() };
-        due.iter().copied().filter(|one| one.incident.matter == *first).collect()
+        let heard = *self.heard.get_or_insert(Heard { at: now.at.before(NEWS_FOR), is_down: false });
+        let outages = unheard_outages(downtime, heard, orders, now);
+        let story =
+            Story { state, to, now: now.at, entries: &entries, outages: &outages, was_down: heard.is_down };
+        if self.is_busy(now.at) {
+            return None;
+        }
+        let pending = ripe(&others);
+        if !pending.is_empty() {
+            return Some(Due { message: wording::of_incidents(state, &pending), pending, heard: None });
+        }
+        let echoes: Vec<_> =
+            entries.iter().filter(|entry| story.is_echo(entry)).map(|entry| entry.pending.key()).collect();
+        if !echoes.is_empty() {
+            self.delivered.extend(echoes);
+            return None;
+        }
+        // The story goes by the log, so that must have the last delivery first.
+        let is_recorded = !self
+            .delivered
+            .iter()
+            .any(|(id, _)| state.incidents.get(*id).is_some_and(|it| story::is_part(&it.matter)));
+        if !story.is_due() || !(is_recorded || (story.is_down() && !heard.is_down)) {
+            return None;
+        }
+        Some(Due {
+            pending: entries.iter().map(|entry| entry.pending).collect(),
+            message: wording::of_story(&story, now.unix_ms),
+            heard: Some(Heard { at: now.at, is_down: story.is_down() }),
+        })
     }
 }
 
-/// The title and the text.
-fn serving_alone(me: &str, other: &str) -> (String, String) {
-    let text = format!(
-        "The site is served, but it goes offline if {me} or its agent restarts.\n\
-         Start {other} again. If it is lost for good, run `stead recover`.\n"
-    );
-    (format!("{me} serves alone: {other} does not answer"), text)
+/// Those that the recipient should still hear of.
+fn unheard_outages(downtime: &Downtime, heard: Heard, orders: &Orders<'_>, now: Now) -> Vec<Outage> {
+    let is_news = |outage: &&Outage| {
+        let is_planned =
+            orders.explain_time(outage.began_unix_ms(now.at, now.unix_ms), outage.lasted.as_ms());
+        // A short one that no incident has brought up is not blamed on a later one.
+        let is_forgotten = outage.lasted < story::OUTAGE_MIN && now.at.since(outage.last) > NEWS_FOR;
+        heard.is_down || !(is_planned || is_forgotten)
+    };
+    downtime.since(heard.at).filter(is_news).copied().collect()
 }
 
-/// The title and the text.
-fn without_majority(me: &str, silent: &str) -> (String, String) {
-    let text = format!(
-        "{me} has heard nothing from {silent} for a minute. Unless only the network between them has failed, the site is offline.\n\
-         Run `stead status`, and start the silent servers again. If they are lost for good, run `stead recover`.\n"
-    );
-    (format!("the site may be offline: {me} has no majority"), text)
+/// The incidents outside any story for the next notification: all that are due about one server, or of one matter.
+fn ripe<'i>(entries: &[Entry<'i>]) -> Vec<PendingNotification<'i>> {
+    let is_ripe = |entry: &&Entry<'_>| {
+        let kind = &entry.pending.incident.matter;
+        let delay = if kind.traits().urgency == Urgency::BreakIn { BREAK_IN_AFTER } else { NOTIFY_AFTER };
+        *kind == IncidentKind::Trial || (entry.waited >= delay && !entry.is_repeat)
+    };
+    let mut due: Vec<PendingNotification<'i>> =
+        entries.iter().filter(is_ripe).map(|entry| entry.pending).collect();
+    let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
+    if let Some(first) = due.first().map(|one| &one.incident.matter)
+        && kinds.len() <= SINGLY_MAX
+    {
+        let is_of_same_node = |kind: &IncidentKind| first.node().is_some() && kind.node() == first.node();
+        due.retain(|one| one.incident.matter == *first || is_of_same_node(&one.incident.matter));
+    }
+    due
 }
 
 fn short_cluster(state: &State) -> String {
     format!("{}", state.cluster).chars().take(12).collect()
 }
 
-fn notification(
-    state: &State,
-    to: &Name,
-    channel: &Channel,
-    due: &[PendingNotification<'_>],
-) -> Notification {
-    let title = |one: &PendingNotification<'_>| {
-        let words = state.title_of(&one.incident.matter);
-        let opened = one.incident.opened_unix_ms;
-        match one.incident.closed_unix_ms.filter(|closed| *closed > opened) {
-            Some(closed) => format!("{words}; over after {}", lasted(closed - opened)),
-            None => words,
+fn notification(state: &State, to: &Name, channel: &Channel, due: &Due<'_>) -> Notification {
+    let Message { title, text, urgent } = due.message.clone();
+    let (cluster, count) = (short_cluster(state), due.pending.len());
+    let key = match due.pending.last() {
+        Some(last) => {
+            let phase = if last.phase == Phase::Over { "over" } else { "begun" };
+            format!("{cluster}-{}-{count}-{phase}", last.incident.id)
+        }
+        None => {
+            let Heard { at, is_down } = due.heard.unwrap_or_default();
+            format!("{cluster}-{}-{}", if is_down { "down" } else { "up" }, at.as_ns())
         }
     };
-    let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
-    let heading = match due {
-        [one] => title(one),
-        [.., last] if kinds.len() == 1 => {
-            format!("{} (the last of {} such incidents)", title(last), due.len())
-        }
-        // An outage that lasts comes before one that is over.
-        all => match (all.iter().filter(|one| one.incident.matter.is_outage()))
-            .min_by_key(|one| one.incident.closed_unix_ms.is_some())
-        {
-            Some(outage) => format!("{}, and {} more incidents", title(outage), all.len() - 1),
-            None => format!("{} incidents", all.len()),
-        },
-    };
-    let mut text = String::new();
-    let told = if kinds.len() == 1 { LINES_MAX } else { 1 };
-    for one in due {
-        if due.len() > 1 {
-            let _ = writeln!(text, "{} (incident {})", title(one), one.incident.id);
-        }
-        let skipped = one.incident.lines.len().saturating_sub(told);
-        for line in one.incident.lines.iter().skip(skipped) {
-            let _ = writeln!(text, "- {line}");
-        }
-    }
-    let _ = match due {
-        [one] => writeln!(text, "\nRun `stead incidents {}` for details.", one.incident.id),
-        _ => writeln!(text, "\nRun `stead incidents` for details."),
-    };
-    let (id, over) = due.last().map_or((0, false), |one| (one.incident.id, one.phase == Phase::Over));
-    let cluster = short_cluster(state);
-    Notification {
-        to: to.clone(),
-        channel: channel.clone(),
-        key: format!("{cluster}-{id}-{}-{}", due.len(), if over { "over" } else { "begun" }),
-        title: heading,
-        text,
-        urgent: due.iter().any(|one| one.phase == Phase::Begun && one.incident.matter.is_urgent()),
-    }
-}
-
-/// "12 s", "5 min".
-fn lasted(ms: u64) -> String {
-    match ms {
-        ms if ms < 1_000 => format!("{ms} ms"),
-        ms if ms < 120_000 => format!("{} s", ms / 1_000),
-        ms if ms < 7_200_000 => format!("{} min", ms / 60_000),
-        ms => format!("{} h", ms / 3_600_000),
-    }
+    Notification { to: to.clone(), channel: channel.clone(), key, title, text, urgent }
 }

@@ -1,30 +1,52 @@
-//! Tells the incidents of an operator's own move, drain or drill from those that nobody expected.
+//! Tells what an operator's own move, drain, drill or sync brings with it from what nobody expected.
 //!
-//! **Invariant.** An outage is never planned, and neither is anything that takes longer than [`PLANNED_MS_MAX`].
+//! **Invariant.** The loss of a server is never planned, and neither is anything that takes longer than [`PLANNED_MS_MAX`].
 
-use crate::incident::{Incident, IncidentKind, Line};
+use crate::incident::{Incident, IncidentKind};
 use crate::incident_text::{Cause, IncidentText};
 use crate::state::State;
+use core::ops::RangeInclusive;
 
-/// A database follows a move and has its copy again within this time.
+/// An application starts, and a database follows a move and has its copy again, within this time.
 const PLANNED_MS_MAX: u64 = 60_000;
+/// The log may record a drain's move a moment after its first effect.
+const EARLY_MS_MAX: u64 = 5_000;
 
-impl State {
-    /// Whether an incident is so far only what a planned move brings with it.
-    pub(crate) fn is_planned(&self, incident: &Incident, now_unix_ms: u64) -> bool {
-        let end_unix_ms = incident.closed_unix_ms.unwrap_or(now_unix_ms);
-        let is_short = end_unix_ms.saturating_sub(incident.opened_unix_ms) < PLANNED_MS_MAX;
+/// The times at which operators have given orders.
+pub(super) struct Orders<'a> {
+    pub(super) state: &'a State,
+    /// From the beginning of the last sync to its end or to now. The log has no times of it.
+    pub(super) sync_unix_ms: Option<RangeInclusive<u64>>,
+}
+
+impl Orders<'_> {
+    /// Whether an incident is so far only what an order brings with it.
+    pub(super) fn explain(&self, incident: &Incident, now_unix_ms: u64) -> bool {
+        let (opened, end) = (incident.opened_unix_ms, incident.closed_unix_ms.unwrap_or(now_unix_ms));
+        let lasted_ms = end.saturating_sub(opened);
         let texts = || incident.lines.iter().map(|line| line.remark.as_ref());
         if matches!(incident.matter, IncidentKind::Move(_)) {
             let is_expected = |text| is_order(text) || matches!(text, Some(IncidentText::Serves { .. }));
-            return is_short && texts().all(is_expected);
+            return lasted_ms < PLANNED_MS_MAX && (texts().all(is_expected) || self.is_during_sync(opened));
         }
-        let is_near = |line: &Line| line.unix_ms.abs_diff(incident.opened_unix_ms) < PLANNED_MS_MAX;
-        let mut lines = self.incidents.iter().flat_map(|other| &other.lines);
-        matches!(incident.matter, IncidentKind::Database(_))
-            && is_short
-            && texts().all(is_switchover)
-            && lines.any(|line| is_order(line.remark.as_ref()) && is_near(line))
+        let may_follow = super::story::is_passing(&incident.matter) && !texts().any(is_loss);
+        may_follow && self.explain_time(opened, lasted_ms)
+    }
+
+    /// The same for an outage.
+    pub(super) fn explain_time(&self, began_unix_ms: u64, lasted_ms: u64) -> bool {
+        let is_after = |ordered: u64| {
+            (ordered.saturating_sub(EARLY_MS_MAX)..ordered.saturating_add(PLANNED_MS_MAX))
+                .contains(&began_unix_ms)
+        };
+        let mut lines = self.state.incidents.iter().flat_map(|incident| &incident.lines);
+        let follows_move = lines.any(|line| is_order(line.remark.as_ref()) && is_after(line.unix_ms));
+        lasted_ms < PLANNED_MS_MAX && (follows_move || self.is_during_sync(began_unix_ms))
+    }
+
+    fn is_during_sync(&self, unix_ms: u64) -> bool {
+        let Some(sync) = &self.sync_unix_ms else { return false };
+        (*sync.start()..sync.end().saturating_add(EARLY_MS_MAX)).contains(&unix_ms)
     }
 }
 
@@ -40,13 +62,7 @@ const fn is_order(text: Option<&IncidentText>) -> bool {
     )
 }
 
-const fn is_switchover(text: Option<&IncidentText>) -> bool {
-    matches!(
-        text,
-        Some(
-            IncidentText::DatabaseMoved { .. }
-                | IncidentText::DatabaseAlone { .. }
-                | IncidentText::DatabaseSafe { .. }
-        )
-    )
+/// Whether commits may be lost.
+pub(super) const fn is_loss(text: Option<&IncidentText>) -> bool {
+    matches!(text, Some(IncidentText::DatabaseSalvaged { .. } | IncidentText::DatabaseForced { .. }))
 }

@@ -87,7 +87,7 @@ impl Mesh {
             self.leader_loop.proposals.clear();
             return;
         }
-        self.features.outbox.send_due(&self.state, now, out);
+        self.features.outbox.send_due(&self.state, &self.features.downtime, now, out);
         self.follow_membership(out);
         if !self.leader_loop.proposals.is_empty() {
             return;

