@@ -31,6 +31,9 @@ pub(crate) mod setup {
     pub(crate) const PROTECT_SITE: &str =
         "# An interim version of `stead protect`. Run that command again to go on.\n";
 
+    /// The first line of the operator's file, if `stead protect` has written that.
+    pub(crate) const PROTECTED_SITE: &str = "# Written by `stead protect`. After a change, run `stead apply` with this file. See docs/site-toml.md.\n";
+
     /// Whether the first deployment has not yet applied the whole site file.
     pub(crate) fn is_interim(state: &State) -> bool {
         newest_text(state).starts_with(INTERIM_SITE)

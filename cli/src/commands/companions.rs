@@ -43,7 +43,7 @@ pub(super) struct HelperArgs {
 pub(super) fn run(name: &str, companion: impl FnOnce() -> io::Result<()>) -> Result<Exit, Failure> {
     if io::stdin().is_terminal() {
         return Err(Failure::Failed(format!(
-            "only the agent starts the {name}: `stead status` shows its state"
+            "only the agent starts the {name}: `stead status --all` shows its state"
         )));
     }
     companion().map_err(|error| Failure::Failed(error.to_string()))?;

@@ -18,7 +18,11 @@ use crate::limits::PATIENCE;
 use crate::plan::Epoch;
 use crate::report::{Report, ServiceSeen};
 use crate::time::{Instant, Span};
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 /// The sampling interval.
 const SAMPLE_EVERY: Span = Span::from_ms(20);
@@ -45,6 +49,8 @@ pub(super) struct HistorySampler {
     recorded: Option<Instant>,
     served: BTreeMap<Name, Served>,
     unserved: BTreeMap<Name, Span>,
+    /// The endpoints whose holder failed in the last sample.
+    failing: BTreeSet<Name>,
     /// The most SYNs in a second that each node sent and received.
     rates: BTreeMap<NodeId, (u32, u32)>,
     /// Whether it is known if the site was down when this node started.
@@ -79,9 +85,8 @@ impl Mesh {
         for name in self.state.plans.keys() {
             let holder = self.seen_holder(now, name);
             let mut missed = self.history_sampler.sample(now, name, holder);
-            if let Some(since) = holder.and_then(|(node, ..)| self.failing_since(name, node)) {
-                missed = missed.plus(self.history_sampler.sample_failure(now, name, since));
-            }
+            let failing_since = holder.and_then(|(node, ..)| self.failing_since(name, node));
+            missed = missed.plus(self.history_sampler.sample_failure(now, name, failing_since));
             if missed > Span::ZERO {
                 let sum = self.history_sampler.unserved.entry(name.clone()).or_default();
                 *sum = sum.plus(missed);
@@ -186,9 +191,16 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
 
 impl HistorySampler {
     /// Returns the outage time that a failure on the holder adds to what is counted already.
-    fn sample_failure(&mut self, now: Instant, name: &Name, since: Instant) -> Span {
-        let Some(served) = self.served.get_mut(name) else { return Span::ZERO };
-        now.since(since.max(core::mem::replace(&mut served.recorded, now)))
+    fn sample_failure(&mut self, now: Instant, name: &Name, since: Option<Instant>) -> Span {
+        let (Some(served), Some(since)) = (self.served.get_mut(name), since) else {
+            self.failing.remove(name);
+            return Span::ZERO;
+        };
+        // A report shows a failed service only from its arrival on, although it may have failed in the report before.
+        let has_just_failed = self.failing.insert(name.clone());
+        let from = if has_just_failed { since.max(served.recorded) } else { served.recorded };
+        served.recorded = now;
+        now.since(from)
     }
 
     /// Returns the outage time that this sample adds.

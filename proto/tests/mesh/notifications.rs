@@ -71,9 +71,12 @@ fn the_loss_of_the_holder_and_its_return_are_one_notification_and_one_all_clear(
             && first.title.ends_with(&format!("node {name} lost")),
         "{first:?}"
     );
-    for words in
-        ["Began: 20", "Visitors: the site is up.", &format!("stead: moved www from {name}"), "You: act if"]
-    {
+    for words in [
+        "Began: 1970-01-01 00:",
+        "Visitors: the site is up.",
+        &format!("stead: moved www from {name}"),
+        "You: act if",
+    ] {
         assert!(first.text.contains(words), "{words}: {first:?}");
     }
     assert!(last.title.starts_with("all clear: ") && last.text.contains("You: nothing to do."), "{last:?}");
@@ -130,6 +133,7 @@ fn a_reboot_of_all_servers_is_one_notification_with_the_time_in_which_none_ran()
     (1..=3).for_each(|id| world.crash(NodeId(id)));
     world.run_ms(60_000);
     for id in (1..=3).map(NodeId) {
+        world.node(id).records = Default::default();
         world.boot(id);
         world.push(world.now, id, Observation::Absent(Span::from_ms(60_000)).into());
     }
@@ -202,7 +206,7 @@ fn every_outage_is_sent_however_soon_after_the_last() {
         world.run_ms(40_000);
         let begun = titles(&world)
             .into_iter()
-            .filter(|title| title.contains("error page") && !title.contains("over after"));
+            .filter(|title| title.contains("error page") && title.starts_with("the site is down"));
         assert_eq!(begun.count(), outages, "{:?}", titles(&world));
         (1..=3).for_each(|id| world.service(NodeId(id), true));
         world.run_ms(40_000);

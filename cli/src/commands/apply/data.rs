@@ -30,7 +30,7 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
         }
         Some(format!(
             "The database on {first} is adopted as {name}, {restart}: it gets settings and accounts for replication. It is \
-             copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status` shows \
+             copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status --all` shows \
              the database, point the application to 127.0.0.1:{}.",
             list(&Vec::from_iter(others.iter().map(Name::as_str))),
             spec.port

@@ -16,12 +16,13 @@ use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until, until_within};
 use crate::commands::shared::servers::checks::{FailingChecks, deadline};
 use crate::commands::shared::session::{Session, settled_state};
+use crate::commands::shared::setup::{Goal, Progress, Stage};
 use crate::exit::Failure;
 use crate::features::firewall::trial as firewall_trial;
 use crate::json::{Endpoint, EndpointState, Incident};
 use crate::output::note;
 use crate::site_file::{SiteFile, write};
-use crate::stored_text::setup::{CHOOSING_HOLDERS, INTERIM_SITE, is_choosing_holders, is_interim};
+use crate::stored_text::setup::{CHOOSING_HOLDERS, INTERIM_SITE, is_interim};
 use crate::view;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec::versions::MeshVersion;
@@ -63,24 +64,29 @@ pub(super) fn without_effects(site: &Site) -> Site {
     }
 }
 
-/// Whether a deployment still has to apply `site`. Once an operator has applied a file, it never has.
+/// Whether a deployment still has to apply `site`.
 pub(super) fn is_pending(state: &State, site: &Site) -> bool {
-    let lacks_endpoints = state.site.endpoints.is_empty() && !site.endpoints.is_empty();
-    is_interim(state) || (state.site_version == 1 && (lacks_endpoints || site.firewall.is_some()))
+    Stage::of_deployment(state, site) < Stage::Whole
 }
 
-/// Applies all of `file` but its firewall, unless that is done.
+/// Waits until the mesh can store the site.
+pub(super) async fn progress(session: &Session, site: &Site) -> Result<Progress, Failure> {
+    let is_newest =
+        |mesh: &Agreement<'_>| mesh.state().is_some_and(|state| state.version >= MeshVersion::NEWEST);
+    until(session, "waiting until the mesh can store the site", is_newest).await;
+    let stage = Stage::of_deployment(settled_state(&Agreement::of(&session.ask().await))?, site);
+    Ok(Progress { goal: Goal::Deploy, stage: Some(stage), is_edited: false })
+}
+
+/// Applies all of `file` but its firewall.
 pub(super) async fn begin(
     session: &Session,
     file: &SiteFile,
     serving: &Serving,
     failing: FailingChecks,
 ) -> Result<(), Failure> {
-    let is_newest =
-        |mesh: &Agreement<'_>| mesh.state().is_some_and(|state| state.version >= MeshVersion::NEWEST);
-    until(session, "waiting until the mesh can store the site", is_newest).await;
     let state = settled_state(&Agreement::of(&session.ask().await))?.clone();
-    if state.site.endpoints.is_empty() && !file.site.endpoints.is_empty() {
+    if Stage::of_deployment(&state, &file.site) == Stage::Formed {
         let checks_only = without_effects(&file.site);
         if state.site.services != checks_only.services {
             apply(session, checks_only.clone(), interim_text("", &checks_only)).await?;
@@ -92,8 +98,6 @@ pub(super) async fn begin(
         drain_all_but(session, &serving.values().flatten().collect()).await?;
         let site = with_endpoints(&file.site, serving);
         apply(session, site.clone(), interim_text(CHOOSING_HOLDERS, &site)).await?;
-    } else if !is_choosing_holders(&state) {
-        return Ok(());
     }
     let held = wait_for_holders(session).await;
     // Also after a failure: another server may be able to serve.

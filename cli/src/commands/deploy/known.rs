@@ -57,7 +57,7 @@ mod tests {
     use crate::site_file::SiteFile;
 
     const SITE: &str = "[endpoint.www]\nhost = 'example.org'\nports = [80]\n\
-        dns = { service = 'cloudflare', token_file = '/etc/stead/dns.token' }\n";
+        dns = { service = 'cloudflare', zone = 'example.org', token_file = '/etc/stead/dns.token' }\n";
 
     #[test]
     fn a_missing_token_explains_what_needs_it_and_no_fault_that_merely_names_it() {

@@ -32,6 +32,7 @@ use super::shared::servers::checks::{DryRuns, FailingChecks, Present};
 use super::shared::servers::destinations;
 use super::shared::servers::supplies::{NFT, Packages, Supplies};
 use super::shared::session::{Global, Session};
+use super::shared::setup::{self, Goal, Step, Then};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
@@ -311,25 +312,41 @@ impl Deployment<'_> {
         if let Some(file) = &prepared.pending {
             let failing =
                 if self.args.allow_failing_checks { FailingChecks::Allow } else { FailingChecks::Refuse };
-            first_site::begin(session, file, &prepared.serving, failing).await?;
-            let apply = format!("`stead apply {}`", self.args.site.clone().unwrap_or_default().display());
-            if file.site.firewall.is_some() && prepared.supplies.missing_programs().contains(NFT) {
-                problems.push(format!("The firewall is off. When all servers have nftables, run {apply}."));
+            let lacks_firewall =
+                file.site.firewall.is_some() && prepared.supplies.missing_programs().contains(NFT);
+            let run = async |step| {
+                if step == Step::ChooseHolders {
+                    first_site::begin(session, file, &prepared.serving, failing).await?;
+                } else if lacks_firewall {
+                    return Ok(Then::Wait);
+                } else if let Err(failure) = first_site::finish(session, file, self.args.yes).await {
+                    return Err(self.unfinished(prepared, &failure));
+                }
+                Ok(Then::GoOn)
+            };
+            let progress = first_site::progress(session, &file.site).await?;
+            if setup::take(Goal::Deploy.steps().iter().copied(), progress, run).await? == Then::Wait {
+                problems.push(format!(
+                    "The firewall is off. When all servers have nftables, run {}.",
+                    self.apply_command()
+                ));
                 known.is_unfinished = true;
-            } else if let Err(failure) = first_site::finish(session, file, self.args.yes).await {
-                let lack = if file.site.firewall.is_some() {
-                    "its firewall"
-                } else {
-                    "the last version of the site"
-                };
-                let steps = prepared.next_steps(vec![format!("Run {apply}.")]).join("\n- ");
-                return Err(Failure::Failed(format!(
-                    "{failure}\nThe mesh runs, but without {lack}. Next steps:\n- {steps}"
-                )));
             }
         }
         problems.extend(settle::remaining_problems(session, &known).await);
         Ok(problems)
+    }
+
+    /// After the last version of the site has failed.
+    fn unfinished(&self, prepared: &Preparation, failure: &Failure) -> Failure {
+        let lack =
+            if prepared.site.firewall.is_some() { "its firewall" } else { "the last version of the site" };
+        let steps = prepared.next_steps(vec![format!("Run {}.", self.apply_command())]).join("\n- ");
+        Failure::Failed(format!("{failure}\nThe mesh runs, but without {lack}. Next steps:\n- {steps}"))
+    }
+
+    fn apply_command(&self) -> String {
+        format!("`stead apply {}`", self.args.site.clone().unwrap_or_default().display())
     }
 
     fn session(&self, existing: &ExistingMesh) -> Result<Session, Failure> {

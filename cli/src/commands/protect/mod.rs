@@ -10,12 +10,12 @@
 mod certbot;
 mod compose;
 mod containers;
-mod goal;
 mod images;
 mod native;
 mod output;
 mod overrides;
 mod plan;
+mod preparation;
 mod questions;
 mod redis;
 mod replacement;
@@ -23,7 +23,6 @@ mod runner;
 mod sharing;
 mod signed;
 mod site_text;
-mod stages;
 mod steps;
 mod survey;
 #[cfg(all(test, target_os = "linux"))]
@@ -36,20 +35,20 @@ use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, ms, settled_state};
+use super::shared::setup::{Goal, Stage};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note, warn};
 use crate::site_file::SiteFile;
+use crate::stored_text::setup::PROTECTED_SITE;
 use crate::words::{hex, size};
 use crate::{file, progress};
 use clap::Args;
-use goal::Goal;
 use output::{Protected, Shown};
 use overrides::Managed;
 use plan::{Fate, Plan};
 use runner::{AGAIN, Runner};
-use site_text::{HEADER, TOKEN_FILE, WEBHOOK_FILE};
-use stages::Stage;
+use site_text::{TOKEN_FILE, WEBHOOK_FILE};
 use std::path::PathBuf;
 use std::time::Instant;
 use stead_deploy::servers::{self, Host, Ssh, application};
@@ -172,15 +171,13 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
     let answers = if context.exists() { open()?.ask().await } else { Answers::new() };
     let mesh = Agreement::of(&answers);
     let reached = stage_of(&mesh)?;
-    let goal = args.witness.as_deref().map_or(Goal::Replace, |witness| Goal::Protect { witness });
-    let file = match goal {
-        Goal::Protect { witness } => site_file(args, [&first, standby], witness, context.exists()).await?,
-        Goal::Replace if context.exists() => {
-            replacement::site_to_keep(args, [&first, standby], &open()?).await?
-        }
-        Goal::Replace => return Err(replacement::without_mesh()),
+    let goal = if args.witness.is_some() { Goal::Protect } else { Goal::Replace };
+    let file = match &args.witness {
+        Some(witness) => site_file(args, [&first, standby], witness, context.exists()).await?,
+        None if context.exists() => replacement::site_to_keep(args, [&first, standby], &open()?).await?,
+        None => return Err(replacement::without_mesh()),
     };
-    if let Goal::Protect { witness } = goal
+    if let Some(witness) = &args.witness
         && !context.exists()
     {
         let [kept, standby] =
@@ -197,7 +194,7 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         runner: Runner::default(),
     };
     let global = Global { context: Some(context.clone()), timeout: None, ..global.clone() };
-    let deployment = Deployment { args: deploy_arguments(args, goal)?, global: &global, output };
+    let deployment = Deployment { args: deploy_arguments(args)?, global: &global, output };
     let work = steps.take_all(deployment, reached, || Ok(open()?.for_step()));
     let ready = steps.runner.until_interrupted(work).await?;
     let (site, took_ms) = (args.site.display().to_string(), ms(begun.elapsed()));
@@ -215,11 +212,11 @@ pub(super) fn has_made(state: &State) -> bool {
 }
 
 /// The step adds the site file.
-fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Result<DeployArgs, Failure> {
+fn deploy_arguments(args: &ProtectArgs) -> Result<DeployArgs, Failure> {
     let standby = args.standby.clone().unwrap_or_default();
-    let (nodes, witnesses) = match goal {
-        Goal::Protect { witness } => (vec![args.server.clone(), standby], vec![witness.into()]),
-        Goal::Replace => (vec![standby], Vec::new()),
+    let (nodes, witnesses) = match &args.witness {
+        Some(witness) => (vec![args.server.clone(), standby], vec![witness.into()]),
+        None => (vec![standby], Vec::new()),
     };
     Ok(DeployArgs {
         nodes,
@@ -234,7 +231,7 @@ fn deploy_arguments(args: &ProtectArgs, goal: Goal<'_>) -> Result<DeployArgs, Fa
         ssh: args.ssh.clone(),
         upgrade: false,
         add: false,
-        replace: goal == Goal::Replace,
+        replace: args.witness.is_none(),
         check: false,
         allow_failing_checks: false,
         no_packages: false,
@@ -354,7 +351,7 @@ async fn site_file(
     let (path, shown) = (&args.site, args.site.display());
     if path.exists() {
         let file = SiteFile::load(path).map_err(Failure::Problems)?;
-        if !file.text.starts_with(HEADER.trim_end()) {
+        if !file.text.starts_with(PROTECTED_SITE.trim_end()) {
             return Err(Failure::Usage(format!(
                 "{shown} exists, and `stead protect` has not written it. Choose another --site"
             )));

@@ -1,11 +1,11 @@
 //! `stead protect --replace`: what must hold before a new standby takes the place of a lost server.
 
-use super::stages::Stage;
 use super::steps::Server;
 use super::{ProtectArgs, plan_for, site_text, stage_of, unfit};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::session::{Session, settled_state};
+use crate::commands::shared::setup::Stage;
 use crate::exit::Failure;
 use crate::file;
 use crate::output::warn;

@@ -4,6 +4,7 @@ use super::certbot::Served;
 use super::plan::{Fate, Plan};
 use crate::features::database::section::keys_of;
 use crate::site_file::toml_text::{Lines, key, list, quoted};
+use crate::stored_text::setup::PROTECTED_SITE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use stead_proto::features::jobs::spec::JobTarget;
@@ -13,7 +14,6 @@ use stead_proto::site::values::is_within;
 use stead_proto::site::{Reload, dns};
 
 /// The first line, by which a later run knows the file.
-pub(super) const HEADER: &str = "# Written by `stead protect`. After a change, run `stead apply` with this file. See docs/site-toml.md.\n";
 pub(super) const ENDPOINT: &str = "www";
 pub(super) const TOKEN_FILE: &str = "dns.token";
 /// The URL is a secret, and every server and operator can read the site.
@@ -47,7 +47,8 @@ struct Text {
 }
 
 pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
-    let (mut text, [_, _, witness]) = (Text { text: HEADER.into(), ..Text::default() }, &choices.servers);
+    let (mut text, [_, _, witness]) =
+        (Text { text: PROTECTED_SITE.into(), ..Text::default() }, &choices.servers);
     let needed = text.services(plan, choices);
     text.endpoint(plan, choices, &needed);
     text.section(

@@ -1,15 +1,10 @@
-//! Carries a site out, step by step. Most steps are ordinary commands of stead, which it calls.
+//! Runs the [steps](crate::commands::shared::setup) of `stead protect`. Most of them call ordinary commands of stead.
 //!
 //! **Invariant.** Each step can be repeated, and the site keeps running if the command ends at any point.
 
-use super::certbot::Served;
-use super::containers::volume_path;
-use super::goal::{Goal, Step};
 use super::overrides::Managed;
 use super::runner::{AGAIN, Runner, success_of, wait};
-use super::signed::{names_directory, names_stand_in};
 use super::site_text::ENDPOINT;
-use super::stages::Stage;
 use super::survey::Survey;
 use crate::agreement::Agreement;
 use crate::commands::apply::{self, ApplyArgs, would_change};
@@ -19,6 +14,7 @@ use crate::commands::drain::{self, DrainArgs};
 use crate::commands::drill::{self, DrillArgs};
 use crate::commands::shared::servers::checks::FailingChecks;
 use crate::commands::shared::session::{Global, Session, settled_state};
+use crate::commands::shared::setup::{self, Goal, Progress, Stage, Step, Then};
 use crate::exit::Failure;
 use crate::features::backup::command::run::RunArgs;
 use crate::features::database::command::CopyArgs;
@@ -30,7 +26,6 @@ use crate::render::Paint;
 use crate::site_file::SiteFile;
 use crate::words::span;
 use crate::{progress, view};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -39,12 +34,11 @@ use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::report::Report;
 use stead_proto::roster::Standing;
 use stead_proto::site::Site;
-use stead_proto::site::values::{is_plain_path, is_within};
+use stead_proto::site::values::is_within;
 
 /// For a restart of a database, or of a service.
 const SOON: Duration = Duration::from_secs(120);
@@ -52,11 +46,6 @@ const SOON: Duration = Duration::from_secs(120);
 const ORDERED_WITHIN: Duration = Duration::from_secs(600);
 /// For the first copy of all data. The same command waits again.
 const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
-/// The agent's sandbox makes these read-only.
-const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
-/// Those of Debian, of Ubuntu and of Docker's own source.
-const DOCKER_PACKAGES: &str = "docker.io docker-cli docker-compose docker-compose-v2 docker-buildx containerd \
-    docker-ce docker-ce-cli docker-compose-plugin docker-buildx-plugin containerd.io";
 
 pub(super) struct Server {
     pub(super) name: Name,
@@ -68,7 +57,7 @@ pub(super) struct Server {
 }
 
 pub(super) struct Steps<'a> {
-    pub(super) goal: Goal<'a>,
+    pub(super) goal: Goal,
     pub(super) first: &'a Server,
     pub(super) standby: &'a Server,
     pub(super) file: &'a SiteFile,
@@ -98,24 +87,45 @@ impl Steps<'_> {
     /// Returns whether the site can be left alone; `None` if a step waits for the operator.
     pub(super) async fn take_all(
         &self,
-        deployment: Deployment<'_>,
+        mut deployment: Deployment<'_>,
         reached: Option<Stage>,
         open: impl Fn() -> Result<Session, Failure>,
     ) -> Result<Option<bool>, Failure> {
-        match self.goal {
-            Goal::Protect { .. } => {
-                if reached.is_none() {
-                    self.deploy(deployment, Stage::Mesh).await?;
-                }
-                let session = open()?;
-                self.protect(&session, self.start(&session).await?).await
-            }
-            Goal::Replace => {
-                self.deploy(deployment, Stage::Whole).await?;
-                let session = open()?;
-                self.fill_standby(&session, self.start(&session).await?).await.map(Some)
-            }
+        let goal = self.goal;
+        let before = Progress { goal, stage: reached, is_edited: false };
+        setup::take([Step::Install], before, async |_| self.deploy(&mut deployment).await).await?;
+
+        let session = &open()?;
+        let start = self.start(session).await?;
+        let is_edited = goal == Goal::Protect && self.apply_edits(session, start.reached).await?;
+        let progress = Progress { goal, stage: Some(start.reached), is_edited };
+        if is_edited && Step::CopyFiles.is_done(progress) {
+            self.copy_files(session, start).await?;
         }
+        let mut is_ready = false;
+        let run = async |step| {
+            match step {
+                // They have run above.
+                Step::Install | Step::ChooseHolders | Step::ApplySite => {}
+                Step::CopyFiles => self.copy_release_and_files(session, start).await?,
+                Step::AdoptDatabases => self.adopt_databases(session, start.reached).await?,
+                Step::CopyDatabases => {
+                    self.copy_databases(session, start).await?;
+                    return self.ask_for_relay(session, start.reached).await;
+                }
+                Step::ProveBackups => self.prove_backups(session).await?,
+                Step::Publish => {
+                    self.sync(session, start).await?;
+                    self.apply_file(session, self.path, FailingChecks::Refuse).await?;
+                }
+                Step::Drill => self.drill(session).await?,
+                Step::Away => is_ready = self.ask_about_absence(session).await?,
+            }
+            Ok(Then::GoOn)
+        };
+        let rest = goal.steps().iter().copied().filter(|step| *step != Step::Install);
+        let then = Box::pin(setup::take(rest, progress, run)).await?;
+        Ok((then == Then::GoOn).then_some(is_ready))
     }
 
     /// The mesh is asked anew: one that did not answer before may be far beyond the first stage.
@@ -126,7 +136,9 @@ impl Steps<'_> {
         let member = state.member_named(self.standby.name.as_str());
         let is_waiting = member.is_some_and(|member| member.standing != Standing::Active);
         let is_standby_new = match self.goal {
-            Goal::Protect { .. } => reached < Stage::Standby || (reached < Stage::Whole && is_waiting),
+            Goal::Deploy | Goal::Protect => {
+                reached < Stage::Standby || (reached < Stage::Whole && is_waiting)
+            }
             Goal::Replace => {
                 let has_no_release = member
                     .is_some_and(|member| state.servers_without_approved_release().contains(&member.id));
@@ -136,63 +148,19 @@ impl Steps<'_> {
         Ok(Start { reached, is_standby_new })
     }
 
-    async fn deploy(&self, deployment: Deployment<'_>, stage: Stage) -> Result<(), Failure> {
-        Step::Install.announce(self.goal);
-        for server in
-            [self.first, self.standby].into_iter().filter(|server| stage == Stage::Mesh || !server.runs_stead)
-        {
-            let directories = self.sandboxed();
-            if !directories.is_empty() {
-                application::open_sandbox(&server.host, &Vec::from_iter(directories))
-                    .await
-                    .map_err(failed)?;
-            }
-        }
-        if !self.projects().is_empty() {
-            let is_docker =
-                |package: &&String| DOCKER_PACKAGES.split_whitespace().any(|known| known == *package);
-            let packages =
-                Vec::from_iter(self.first.survey.installed.iter().filter(is_docker).map(String::as_str));
-            progress::during("installing Docker", application::install_docker(&self.standby.host, &packages))
-                .await
-                .map_err(failed)?;
-        }
-        let interim = if stage == Stage::Mesh { Some(self.interim_file(stage)?) } else { None };
+    async fn deploy(&self, deployment: &mut Deployment<'_>) -> Result<Then, Failure> {
+        self.prepare_for_agents().await.map_err(failed)?;
+        let interim = if self.goal == Goal::Protect { Some(self.interim_file(Stage::Mesh)?) } else { None };
         let site = interim.as_ref().map_or(self.path, InterimFile::path);
-        let args = DeployArgs { site: Some(site.into()), ..deployment.args };
+        deployment.args.site = Some(site.into());
         // What it leaves to do is no failure: the standby lacks the application.
         self.runner
-            .quietly("deploy", Box::pin(deploy::deploy(&args, deployment.global, deployment.output)))
+            .quietly(
+                "deploy",
+                Box::pin(deploy::deploy(&deployment.args, deployment.global, deployment.output)),
+            )
             .await?;
-        Ok(())
-    }
-
-    async fn protect(&self, session: &Session, start: Start) -> Result<Option<bool>, Failure> {
-        let (reached, is_edited) = (start.reached, self.apply_edits(session, start.reached).await?);
-        // The overrides follow from the file, and the containers get them in the next step.
-        if reached <= Stage::Copies || (reached == Stage::Databases && is_edited) {
-            self.copy_release_and_files(session, start).await?;
-        } else if is_edited {
-            self.copy_files(session, start).await?;
-        }
-        if reached <= Stage::Databases {
-            self.adopt_databases(session, reached).await?;
-        }
-        if reached < Stage::Whole {
-            self.copy_databases(session, start).await?;
-            if let Some(lines) = self.settings_to_change(reached) {
-                note(&lines);
-                self.apply(session, Stage::Relay, reached).await?;
-                return Ok(None);
-            }
-        }
-        self.prove_backups(session).await?;
-        Step::Publish.announce(self.goal);
-        if reached < Stage::Whole {
-            self.sync(session, start).await?;
-            self.apply_file(session, self.path, FailingChecks::Refuse).await?;
-        }
-        self.drill(session).await.map(Some)
+        Ok(Then::GoOn)
     }
 
     /// Applies the stage that the mesh has reached again, if the operator has changed his file since. Returns whether he has.
@@ -224,16 +192,7 @@ impl Steps<'_> {
         Ok(true)
     }
 
-    /// Gives a new standby what the first one got.
-    async fn fill_standby(&self, session: &Session, start: Start) -> Result<bool, Failure> {
-        self.copy_release_and_files(session, start).await?;
-        self.copy_databases(session, start).await?;
-        self.prove_backups(session).await?;
-        self.drill(session).await
-    }
-
-    /// The last two steps.
-    async fn drill(&self, session: &Session) -> Result<bool, Failure> {
+    async fn drill(&self, session: &Session) -> Result<(), Failure> {
         wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         // The drill refuses a database that is still on its way, as after an interrupted drill.
         let failback = Duration::from_millis(FAILBACK_AFTER.as_ms());
@@ -245,7 +204,6 @@ impl Steps<'_> {
             records.all(|(_, record)| is_holder(record.primary) && !record.synced.is_empty())
         })
         .await?;
-        Step::Drill.announce(self.goal);
         let args = DrillArgs::of(name(ENDPOINT)?);
         let drilled = async {
             let result = drill::run(session, &args).await?;
@@ -254,15 +212,17 @@ impl Steps<'_> {
         };
         note(self.runner.run("drill", drilled).await?.text(Paint::Plain).trim_end());
         // The holder repeats its checks of the pages.
-        wait(session, SOON, "the mesh is healthy", is_healthy).await?;
-        Step::Away.announce(self.goal);
+        wait(session, SOON, "the mesh is healthy", is_healthy).await
+    }
+
+    /// Returns whether the site can be left alone.
+    async fn ask_about_absence(&self, session: &Session) -> Result<bool, Failure> {
         let answer = self.runner.run("away", away::check(session, &AwayArgs::asking_about("3w")?)).await?;
         note(answer.text(Paint::Plain).trim_end());
         Ok(answer.ready)
     }
 
     async fn copy_release_and_files(&self, session: &Session, start: Start) -> Result<(), Failure> {
-        Step::CopyFiles.announce(self.goal);
         let (standby, reached) = (self.standby, start.reached);
         self.drain(session, true).await?;
         self.wait_for_certificates(session).await?;
@@ -347,54 +307,8 @@ impl Steps<'_> {
         wait(session, ORDERED_WITHIN, "both servers have their certificates", have_all).await
     }
 
-    /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
-    async fn mount_certificates(&self) -> Result<(), RemoteError> {
-        // A holder that was once the standby has none of certbot's own files.
-        let is_named = |own: &str, live: &str| names_stand_in(self.site(), own, live);
-        for (own, live) in self.first.survey.stand_ins.iter().filter(|(own, live)| is_named(own, live)) {
-            application::stand_in_for_certbot(&self.standby.host, own, live).await?;
-        }
-        let mut units = BTreeMap::<String, Vec<_>>::new();
-        for (own, served) in Served::in_site(&self.first.survey, self.site()) {
-            if self.goal == Goal::Replace && !is_named(&own, &served.live()) {
-                continue;
-            }
-            for server in [self.first, self.standby] {
-                application::stand_in_for_certbot(&server.host, &own, &served.live()).await?;
-            }
-            if let JobTarget::Unit(unit) = &served.server {
-                units.entry(unit.clone()).or_default().push((own, served.mount_point()));
-            }
-        }
-        for (unit, mounts) in units {
-            application::mount_in_unit(&self.first.host, &unit, &mounts).await?;
-        }
-        Ok(())
-    }
-
-    /// Docker would give a volume that it finds there to root.
-    async fn make_volumes_and_networks(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
-        let mut commands = Vec::new();
-        for (key, volume) in managed.config.volumes.iter().filter(|(_, volume)| volume.driver_opts.is_empty())
-        {
-            let labels = [("project", &managed.project.name), ("volume", key)]
-                .map(|(label, value)| format!("--label=com.docker.compose.{label}={value}"));
-            if !self.standby.survey.places.contains_key(&volume_path(&self.first.survey, &volume.name)) {
-                commands.push(
-                    [["volume".into(), "create".into()], labels, ["--".into(), volume.name.clone()]].concat(),
-                );
-            }
-        }
-        application::docker(&self.standby.host, "make the volumes", &commands).await?;
-        for network in managed.config.networks.values().filter(|network| network.is_external()) {
-            application::make_network(&self.standby.host, &network.name).await?;
-        }
-        Ok(())
-    }
-
     /// The application keeps its direct way to a database until the relay is there.
     async fn adopt_databases(&self, session: &Session, reached: Stage) -> Result<(), Failure> {
-        Step::AdoptDatabases.announce(self.goal);
         self.apply(session, Stage::Databases, reached).await?;
         let up = async |services: for<'m> fn(&Managed<'m>) -> Vec<&'m str>| {
             let projects = self.projects();
@@ -434,7 +348,6 @@ impl Steps<'_> {
     }
 
     async fn copy_databases(&self, session: &Session, start: Start) -> Result<(), Failure> {
-        Step::CopyDatabases.announce(self.goal);
         let reached = start.reached;
         self.apply(session, Stage::Standby, reached).await?;
         if reached < Stage::Whole
@@ -465,7 +378,6 @@ impl Steps<'_> {
 
     /// The agents make and prove the first ones by themselves.
     async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
-        Step::ProveBackups.announce(self.goal);
         let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
             let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
             nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
@@ -484,6 +396,15 @@ impl Steps<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn ask_for_relay(&self, session: &Session, reached: Stage) -> Result<Then, Failure> {
+        let Some(lines) = self.settings_to_change(reached).filter(|_| self.goal == Goal::Protect) else {
+            return Ok(Then::GoOn);
+        };
+        note(&lines);
+        self.apply(session, Stage::Relay, reached).await?;
+        Ok(Then::Wait)
     }
 
     /// What the operator must do for an application outside containers, unless he has done it.
@@ -551,33 +472,11 @@ impl Steps<'_> {
         Ok(InterimFile(path))
     }
 
-    /// The directories that the agent must write to, and that its sandbox would not let it.
-    fn sandboxed(&self) -> BTreeSet<&str> {
-        let has_mysqld = |is_mysql| {
-            let installations = self.site().databases.values().map(|spec| &spec.installation);
-            installations.into_iter().any(|it| {
-                it.bridged().is_none() && it.engine() == Engine::MariaDb && it.is_mysql() == is_mysql
-            })
-        };
-        let settings = [("/etc/mysql/mariadb.conf.d", false), ("/etc/mysql/mysql.conf.d", true)];
-        let projects = self.first.survey.projects.iter().map(|project| project.directory.as_str());
-        let projects = projects.filter(|directory| names_directory(self.site(), directory));
-        let mut all =
-            BTreeSet::from_iter(projects.chain(self.site().files.values().map(|spec| spec.directory())));
-        all.extend(settings.into_iter().filter(|(_, is_mysql)| has_mysqld(*is_mysql)).map(|(path, _)| path));
-        let outer = all.clone();
-        all.retain(|path| {
-            let is_below = |other: &&str| other != path && is_within(path, other);
-            READ_ONLY.iter().any(is_below) && !outer.iter().any(is_below) && is_plain_path(path)
-        });
-        all
-    }
-
-    fn projects(&self) -> Vec<Managed<'_>> {
+    pub(super) fn projects(&self) -> Vec<Managed<'_>> {
         Managed::all(&self.first.survey, self.site())
     }
 
-    const fn site(&self) -> &Site {
+    pub(super) const fn site(&self) -> &Site {
         &self.file.site
     }
 }

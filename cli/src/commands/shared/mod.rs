@@ -6,3 +6,4 @@ pub(crate) mod lookup;
 pub(crate) mod moves;
 pub(super) mod servers;
 pub(crate) mod session;
+pub(super) mod setup;

@@ -14,7 +14,7 @@ use stead_proto::order::Act;
 
 /// Replace a database copy, or choose a primary by hand
 ///
-/// Needs the admin role. `stead status` shows the databases.
+/// Needs the admin role. `stead status --all` shows the databases.
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "\
 Examples:
@@ -77,8 +77,9 @@ pub(crate) async fn replace(session: &Session, copy: &CopyArgs) -> Result<Done, 
             "{on} is the primary of {database}, so its data cannot be replaced"
         )));
     }
-    let text =
-        format!("{on} may replace its data with a copy of {database}; `stead status` shows the progress");
+    let text = format!(
+        "{on} may replace its data with a copy of {database}; `stead status --all` shows the progress"
+    );
     order(session, Act::ReplaceCopy { database, node }, &answers, text).await
 }
 
@@ -109,8 +110,9 @@ impl CopyArgs {
         let found = super::view::databases(agreement)
             .into_iter()
             .find(|database| database.name == self.database.as_str());
-        let missing =
-            || Failure::Failed(format!("there is no database {}: `stead status` lists all", self.database));
+        let missing = || {
+            Failure::Failed(format!("there is no database {}: `stead status --all` lists all", self.database))
+        };
         Ok((node, found.ok_or_else(missing)?))
     }
 }

@@ -22,7 +22,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Undo or confirm a mass deletion, or restore shared files
 ///
-/// Needs the admin role. `stead status` shows the shared directories and SQLite databases.
+/// Needs the admin role. `stead status --all` shows the shared directories and SQLite databases.
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "\
 Examples:
@@ -237,7 +237,7 @@ fn result(name: &Name, order: FilesOrder, answers: &[FilesAnswer]) -> Result<Str
             Ok(format!("changes of {name} on that server are passed on, for ten minutes"))
         }
         FilesOrder::Reject => {
-            Ok(format!("the change of {name} is undone; `stead status` shows the progress"))
+            Ok(format!("the change of {name} is undone; `stead status --all` shows the progress"))
         }
         FilesOrder::Undo(_) => Ok(format!("the changes of {name} are undone")),
         FilesOrder::Restore(_) if files > 0 => Ok(format!("{files} of the files of {name} came back")),

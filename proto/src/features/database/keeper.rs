@@ -241,7 +241,7 @@ impl Keeper {
         let bypass = local.bypassing_user.as_ref().filter(|_| turn.step.seen.stage == Stage::Primary).map(|user| {
             bounded_text(&format!(
                 "the user {user} connects past stead, and would not follow a takeover. Point the application to 127.0.0.1 and the \
-                 port that `stead status` shows"
+                 port that `stead status --all` shows"
             ))
         });
         let setting = local.unsafe_setting.clone().or(bypass).map(Problem::Setting);

@@ -49,21 +49,23 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     let open: Vec<String> = story.open().map(|incident| story.state.title_of(&incident.matter)).collect();
     let is_sequel = story.was_down || due.iter().any(|one| one.begun);
 
-    let (summary, visitors) = if is_down {
-        ("the site is down".into(), "the site is down now.".into())
+    let visitors = if is_down {
+        "the site is down now.".into()
     } else if down > Span::ZERO {
-        let summary = if story.was_down {
-            "the site is up again".into()
-        } else {
-            format!("the site was down for {down_for}")
-        };
-        (summary, format!("the site is up. It was down for {down_for}."))
-    } else if story.was_down {
-        ("the site is up again".into(), "the site is up.".into())
+        format!("the site is up. It was down for {down_for}.")
     } else {
-        (String::new(), "the site is up, and no new outage was measured.".to_string())
+        "the site is up, and no new outage was measured.".to_string()
     };
-    let mut parts = Vec::from([summary, headline(story.state, &due)]);
+    let mut parts = match (is_down, story.was_down, down > Span::ZERO) {
+        (true, ..) => Vec::from(["the site is down".into(), headline(story.state, &due)]),
+        // The notification before has named the cause.
+        (false, true, true) => Vec::from([format!("the site is up again after {down_for}")]),
+        (false, true, false) => Vec::from(["the site is up again".into()]),
+        (false, false, true) => {
+            Vec::from([format!("the site was down for {down_for}"), headline(story.state, &due)])
+        }
+        (false, false, false) => Vec::from([headline(story.state, &due)]),
+    };
     if is_sequel && !is_down && open.is_empty() {
         parts.insert(0, "all clear".into());
     }

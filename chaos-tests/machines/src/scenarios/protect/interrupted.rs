@@ -11,6 +11,8 @@ use anyhow::ensure;
 const LOSE_SSH: &str = "rule='ipproto tcp dport 22 prohibit'; ip rule add $rule; pkill -x ssh || true; ! wait $!; ip rule delete $rule";
 /// It comes a moment after the beginning of the step.
 const CTRL_C: &str = "sleep 1.5; kill -INT -- -$! || true; ! wait $!";
+/// That step first waits for a healthy mesh.
+const UNTIL_DRILL: &str = "until stead incidents | grep -q 'drill of' || ! kill -0 $!; do sleep 0.1; done; ";
 const CRONTAB: &str = "/etc/cron.d/dump";
 const DUMP: &str = "/usr/local/bin/stead if-holder -- sh -c 'echo rows | gzip > /var/tmp/dump.gz'";
 
@@ -22,7 +24,8 @@ pub(crate) fn interrupt(world: &mut World, case: &'static Case) -> anyhow::Resul
         if step <= 3 {
             scene.end_step(step, "a lost connection", LOSE_SSH)?;
         }
-        scene.end_step(step, "Ctrl-C", CTRL_C)?;
+        let delay = if step == 7 { UNTIL_DRILL } else { "" };
+        scene.end_step(step, "Ctrl-C", &format!("{delay}{CTRL_C}"))?;
         if step > 1 {
             scene.expect_edit(step - 1)?;
         }

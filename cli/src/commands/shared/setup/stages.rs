@@ -1,11 +1,10 @@
 //! The versions of the site on the way to the operator's file.
 //!
-//! **Invariant.** Until the last one, the domain points only to the first server. No program of the application starts on the
+//! **Invariant.** Until the last one of `stead protect`, the domain points only to the first server. No program of the application starts on the
 //! standby before its data is there. The mesh's newest version tells which is next, so a later run goes on there.
 
-use super::site_text::HEADER;
 use crate::site_file::write;
-use crate::stored_text::setup::{PROTECT_SITE, is_interim};
+use crate::stored_text::setup::{PROTECT_SITE, PROTECTED_SITE, is_choosing_holders, is_interim};
 use stead_proto::features::files::spec::FilesKind;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::PagesSpec;
@@ -13,8 +12,14 @@ use stead_proto::site::Site;
 use stead_proto::state::State;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
-    /// The endpoint, with a check that fails on the empty standby.
+pub(crate) enum Stage {
+    /// The health checks, without endpoints.
+    Formed,
+    /// And the endpoints, with the servers that did not serve them drained.
+    ChoosingHolders,
+    /// All of the file that `stead deploy` was given, but its firewall.
+    Served,
+    /// The first of `stead protect`: the endpoint, with a check that fails on the empty standby.
     Mesh,
     /// The release and the files. The standby is drained, and has to pass no check.
     Copies,
@@ -30,25 +35,41 @@ pub(super) enum Stage {
 impl Stage {
     const INTERIM: [Self; 5] = [Self::Mesh, Self::Copies, Self::Databases, Self::Standby, Self::Relay];
 
-    /// `Ok(None)` while `stead deploy` is not done. An error for a site that `stead protect` has not made.
-    pub(super) fn of(state: &State) -> Result<Option<Self>, ()> {
+    /// How far `stead deploy` has come with `site`. Once an operator has applied a file, nothing is left to it.
+    pub(crate) fn of_deployment(state: &State, site: &Site) -> Self {
+        let is_genesis = state.site_version == 1;
+        if !is_genesis && !is_interim(state) {
+            Self::Whole
+        } else if state.site.endpoints.is_empty() && !site.endpoints.is_empty() {
+            Self::Formed
+        } else if is_choosing_holders(state) {
+            Self::ChoosingHolders
+        } else if !is_genesis || site.firewall.is_some() {
+            Self::Served
+        } else {
+            Self::Whole
+        }
+    }
+
+    /// How far `stead protect` has come. `Ok(None)` while `stead deploy` is not done. An error for a site that `stead protect` has not made.
+    pub(crate) fn of(state: &State) -> Result<Option<Self>, ()> {
         let text = state.site_history.last().map_or("", |newest| newest.text.as_str());
         match Self::INTERIM.into_iter().find(|stage| text.starts_with(&stage.header())) {
             Some(stage) => Ok(Some(stage)),
-            None if text.starts_with(HEADER.trim_end()) => Ok(Some(Self::Whole)),
+            None if text.starts_with(PROTECTED_SITE.trim_end()) => Ok(Some(Self::Whole)),
             None => (is_interim(state) || state.site.endpoints.is_empty()).then_some(None).ok_or(()),
         }
     }
 
-    /// The text of an interim version.
-    pub(super) fn text(self, whole: &Site) -> String {
+    /// The text of an interim version of `stead protect`.
+    pub(crate) fn text(self, whole: &Site) -> String {
         format!("{}{}", self.header(), write(&self.site(whole)))
     }
 
     /// A mesh stores these words, so they never change.
     fn header(self) -> String {
         let word = match self {
-            Self::Mesh => "Mesh",
+            Self::Formed | Self::ChoosingHolders | Self::Served | Self::Mesh => "Mesh",
             Self::Copies => "Copies",
             Self::Databases => "Databases",
             Self::Standby => "Standby",
@@ -81,7 +102,7 @@ impl Stage {
         if self < Self::Databases {
             site.databases.clear();
         }
-        if self == Self::Mesh {
+        if self <= Self::Mesh {
             site.services
                 .retain(|name, _| whole.endpoints.values().any(|endpoint| endpoint.services.contains(name)));
             site.services.values_mut().for_each(|service| (service.job, service.restart) = (None, None));

@@ -1,0 +1,106 @@
+//! What `stead protect` prepares on the servers by ssh: the agent's sandbox, Docker, volumes, networks, and the mounts of certificates.
+
+use super::certbot::Served;
+use super::containers::volume_path;
+use super::overrides::Managed;
+use super::signed::{names_directory, names_stand_in};
+use super::steps::Steps;
+use crate::commands::shared::setup::Goal;
+use crate::progress;
+use std::collections::{BTreeMap, BTreeSet};
+use stead_deploy::servers::{RemoteError, application};
+use stead_proto::features::database::spec::Engine;
+use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::site::values::{is_plain_path, is_within};
+
+/// The agent's sandbox makes these read-only.
+const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
+/// Those of Debian, of Ubuntu and of Docker's own source.
+const DOCKER_PACKAGES: &str = "docker.io docker-cli docker-compose docker-compose-v2 docker-buildx containerd \
+    docker-ce docker-ce-cli docker-compose-plugin docker-buildx-plugin containerd.io";
+
+impl Steps<'_> {
+    pub(super) async fn prepare_for_agents(&self) -> Result<(), RemoteError> {
+        let directories = Vec::from_iter(self.sandboxed());
+        for server in [self.first, self.standby] {
+            if !directories.is_empty() && (self.goal == Goal::Protect || !server.runs_stead) {
+                application::open_sandbox(&server.host, &directories).await?;
+            }
+        }
+        if self.projects().is_empty() {
+            return Ok(());
+        }
+        let is_docker = |package: &&str| DOCKER_PACKAGES.split_whitespace().any(|known| known == *package);
+        let packages: Vec<&str> =
+            self.first.survey.installed.iter().map(String::as_str).filter(is_docker).collect();
+        progress::during("installing Docker", application::install_docker(&self.standby.host, &packages))
+            .await
+    }
+
+    /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
+    pub(super) async fn mount_certificates(&self) -> Result<(), RemoteError> {
+        // A holder that was once the standby has none of certbot's own files.
+        let is_named = |own: &str, live: &str| names_stand_in(self.site(), own, live);
+        for (own, live) in self.first.survey.stand_ins.iter().filter(|(own, live)| is_named(own, live)) {
+            application::stand_in_for_certbot(&self.standby.host, own, live).await?;
+        }
+        let mut units = BTreeMap::<String, Vec<_>>::new();
+        for (own, served) in Served::in_site(&self.first.survey, self.site()) {
+            if self.goal == Goal::Replace && !is_named(&own, &served.live()) {
+                continue;
+            }
+            for server in [self.first, self.standby] {
+                application::stand_in_for_certbot(&server.host, &own, &served.live()).await?;
+            }
+            if let JobTarget::Unit(unit) = &served.server {
+                units.entry(unit.clone()).or_default().push((own, served.mount_point()));
+            }
+        }
+        for (unit, mounts) in units {
+            application::mount_in_unit(&self.first.host, &unit, &mounts).await?;
+        }
+        Ok(())
+    }
+
+    /// Docker would give a volume that it finds there to root.
+    pub(super) async fn make_volumes_and_networks(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
+        let mut commands = Vec::new();
+        for (key, volume) in managed.config.volumes.iter().filter(|(_, volume)| volume.driver_opts.is_empty())
+        {
+            let labels = [("project", &managed.project.name), ("volume", key)]
+                .map(|(label, value)| format!("--label=com.docker.compose.{label}={value}"));
+            if !self.standby.survey.places.contains_key(&volume_path(&self.first.survey, &volume.name)) {
+                commands.push(
+                    [["volume".into(), "create".into()], labels, ["--".into(), volume.name.clone()]].concat(),
+                );
+            }
+        }
+        application::docker(&self.standby.host, "make the volumes", &commands).await?;
+        for network in managed.config.networks.values().filter(|network| network.is_external()) {
+            application::make_network(&self.standby.host, &network.name).await?;
+        }
+        Ok(())
+    }
+
+    /// The directories that the agent must write to, and that its sandbox would not let it.
+    fn sandboxed(&self) -> BTreeSet<&str> {
+        let has_mysqld = |is_mysql| {
+            let installations = self.site().databases.values().map(|spec| &spec.installation);
+            installations.into_iter().any(|it| {
+                it.bridged().is_none() && it.engine() == Engine::MariaDb && it.is_mysql() == is_mysql
+            })
+        };
+        let settings = [("/etc/mysql/mariadb.conf.d", false), ("/etc/mysql/mysql.conf.d", true)];
+        let projects = self.first.survey.projects.iter().map(|project| project.directory.as_str());
+        let projects = projects.filter(|directory| names_directory(self.site(), directory));
+        let mut all =
+            BTreeSet::from_iter(projects.chain(self.site().files.values().map(|spec| spec.directory())));
+        all.extend(settings.into_iter().filter(|(_, is_mysql)| has_mysqld(*is_mysql)).map(|(path, _)| path));
+        let outer = all.clone();
+        all.retain(|path| {
+            let is_below = |other: &&str| other != path && is_within(path, other);
+            READ_ONLY.iter().any(is_below) && !outer.iter().any(is_below) && is_plain_path(path)
+        });
+        all
+    }
+}
