@@ -168,36 +168,36 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
     let sent = step(session, endpoint, order::Drill::There(to.0), &answers).await;
     let index =
         sent.map_err(|failure| if let Failure::Unknown(why) = failure { lost(why) } else { failure })?;
-    let (mut there_ms, mut databases_followed) = (None, databases.is_empty());
-    let mut called_off = None;
-    let stay = async {
-        called_off = why_called_off(session, endpoint, to.0, index).await;
-        if called_off.is_none() && is_served_within(session, endpoint, to.0, within).await {
-            there_ms = Some(ms(begun.elapsed()));
+    let interrupted_note = format!("stead: interrupted: moving {endpoint} back to {} first", from.1);
+    let mut arriving = Box::pin(arrive(session, (endpoint, &to), &databases, index, (begun, within)));
+    let mut arrival = interruption.unless_received(&mut arriving).await;
+    let mut interrupted = arrival.is_none();
+    if interrupted {
+        note(&interrupted_note);
+        // A database that is on its way cannot turn round, and the mesh would drop the order to move back.
+        if !databases.is_empty() {
+            arrival = interruption.unless_received(&mut arriving).await;
         }
-        if there_ms.is_some() {
-            databases_followed = are_protected_on(session, &databases, &to.1).await;
+    }
+    drop(arriving);
+    let Arrival { there_ms, mut databases_followed, mut called_off } = arrival.unwrap_or_default();
+    if there_ms.is_some() && !interrupted {
+        let stay = async {
             let arrived = Instant::now();
             if let Some(before) = &pages_before {
                 let as_standby = pages_on(to.0).unwrap_or_default();
                 page_problem =
                     pages::drill::problem_after_move(session, endpoint, to.0, before, as_standby).await;
             }
-            let what = format!("{} serves {endpoint} for a while", to.1);
-            let stay = if page_problem.is_some() {
-                Duration::ZERO
-            } else {
-                args.stay.saturating_sub(arrived.elapsed())
-            };
-            progress::during(&what, tokio::time::sleep(stay)).await;
+            if page_problem.is_none() {
+                let rest = tokio::time::sleep(args.stay.saturating_sub(arrived.elapsed()));
+                progress::during(&format!("{} serves {endpoint} for a while", to.1), rest).await;
+            }
+        };
+        if interruption.unless_received(stay).await.is_none() {
+            note(&interrupted_note);
+            interrupted = true;
         }
-    };
-    let interrupted = tokio::select! {
-        () = stay => false,
-        () = interruption.received() => true,
-    };
-    if interrupted {
-        note(&format!("stead: interrupted: moving {endpoint} back to {} first", from.1));
     }
     let begun = Instant::now();
     let back = async {
@@ -211,10 +211,10 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
             back_ms.is_some() && !interrupted && are_protected_on(session, &databases, &from.1).await;
         Ok(back_ms)
     };
-    let back_ms = tokio::select! {
-        back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
-        () = interruption.received() => return Err(lost("interrupted while moving it back".into())),
+    let Some(back) = interruption.unless_received(back).await else {
+        return Err(lost("interrupted while moving it back".into()));
     };
+    let back_ms = back.map_err(|failure: Failure| lost(failure.to_string()))?;
     if let (Some(visits), Some(_)) = (&visits, &cached_visits) {
         // The visitor must resolve the name once more to reach the original holder.
         visits.is_answered_within(RESOLVED_WITHIN).await;
@@ -256,6 +256,29 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
     let over = order::Drill::Over(render(&result).trim_end().into());
     order(session, Act::Drill { endpoint: endpoint.clone(), step: over }, &answers, String::new()).await?;
     Ok(result)
+}
+
+/// How the move to the other server has ended.
+#[derive(Default)]
+struct Arrival {
+    there_ms: Option<u64>,
+    databases_followed: bool,
+    called_off: Option<String>,
+}
+
+async fn arrive(
+    session: &Session,
+    (endpoint, to): (&Name, &(NodeId, String)),
+    databases: &[String],
+    order: Option<u64>,
+    (begun, within): (Instant, Duration),
+) -> Arrival {
+    let called_off = why_called_off(session, endpoint, to.0, order).await;
+    if called_off.is_some() || !is_served_within(session, endpoint, to.0, within).await {
+        return Arrival { called_off, ..Arrival::default() };
+    }
+    let there_ms = Some(ms(begun.elapsed()));
+    Arrival { there_ms, databases_followed: are_protected_on(session, databases, &to.1).await, called_off }
 }
 
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
@@ -432,7 +455,7 @@ fn render(drill: &Drill) -> String {
         (None, Some(_)) => format!("{to} did not take {endpoint} over in time; {from} serves it again"),
         (_, None) => format!("{endpoint} did not return to {from}: run `stead move {endpoint} --to {from}`"),
     };
-    if drill.routed {
+    if drill.routed && back_ms.is_some() {
         text.push_str(", until new visitors reached the server");
     }
     if drill.too_slow {
@@ -445,7 +468,8 @@ fn render(drill: &Drill) -> String {
         text.push_str(&format!("; {WRONG_PAGE} on {to}: {problem}"));
     }
     match (drill.databases.join(", "), drill.databases_followed) {
-        (names, _) if names.is_empty() => {}
+        // After an interrupt, nobody has waited for them.
+        (names, _) if names.is_empty() || drill.interrupted => {}
         (names, true) => text.push_str(&format!("; database {names} followed both times")),
         (names, false) => text.push_str(&format!("; database {names} {DATABASE_STAYED}: see `stead status`")),
     }

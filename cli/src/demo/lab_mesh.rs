@@ -425,11 +425,10 @@ impl LabMesh {
     }
 }
 
-/// Parses the log line that an agent writes when its gate opens.
+/// Parses the log line that an agent writes when its gate opens. No other has these three fields.
 fn claim(line: &str, node: u8) -> Option<Claim> {
-    let (_, rest) = line.split_once("the gate opens")?;
     let field =
-        |name: &str| rest.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+        |name: &str| line.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
     let (plan, rank) = field("epoch")?.split_once('.')?;
     let epoch = (plan.parse::<u128>().ok()? << 32) | rank.parse::<u128>().ok()?;
     let at = stead_proto::time::Instant::from_ns(field("at_ns")?.parse().ok()?);

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use super::ssh::{Host, RemoteError, quoted, words};
+use super::script::Script;
+use super::ssh::{Host, RemoteError, quoted};
 
 /// The first line of each override, by which it is found again.
 pub const OVERRIDE_MARK: &str = "# Written by `stead protect`. `stead unprotect` removes it.";
@@ -79,9 +80,9 @@ pub async fn mark_as_used(host: &Host, directories: &[&str]) -> Result<(), Remot
 pub async fn docker(host: &Host, step: &str, commands: &[Vec<String>]) -> Result<(), RemoteError> {
     let mut script = functions("");
     for command in commands {
-        script += &format!("quietly docker {}\n", words(command.iter().map(String::as_str)));
+        script = script.call("quietly docker", &Vec::from_iter(command.iter().map(String::as_str)));
     }
-    host.run(step, &script, &[], LONG).await.map(drop)
+    host.run(step, script.text(), &[], LONG).await.map(drop)
 }
 
 /// Runs one command, given as its words. `step` completes "could not …".
@@ -106,22 +107,21 @@ pub async fn remove_overrides(host: &Host, afterwards: Afterwards) -> Result<(),
 
 /// A script that runs one function of `overrides.sh`.
 fn calling(function: &str, arguments: &[&str]) -> String {
-    format!("{}{function} {}", functions(""), words(arguments.iter().copied()))
+    functions("").call(function, arguments).text().into()
 }
 
-fn functions(root: &str) -> String {
-    format!(
-        "MARK={} STANDS_IN_FOR={STANDS_IN_FOR} ROOT={}\n{OVERRIDES_SCRIPT}",
-        quoted(OVERRIDE_MARK),
-        quoted(root)
+/// `root` is empty, except in tests.
+fn functions(root: &str) -> Script {
+    Script::new(
+        OVERRIDES_SCRIPT,
+        &[("MARK", OVERRIDE_MARK), ("STANDS_IN_FOR", STANDS_IN_FOR), ("ROOT", root)],
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
-    use std::process::Command;
+    use crate::servers::script::SampleServer;
 
     /// They note their arguments in the file `calls`. Docker has one container, of the project in `my shop`.
     const PROGRAMS: &str = r#"
@@ -138,39 +138,15 @@ mod tests {
         }
     "#;
 
-    /// A directory that stands for `/`.
-    struct Server(tempfile::TempDir);
-
-    impl Server {
-        fn with(files: &[(&str, &str)]) -> Self {
-            let server = Self(tempfile::tempdir().unwrap());
-            for (path, text) in files {
-                let path = server.0.path().join(path);
-                fs::create_dir_all(path.parent().unwrap()).unwrap();
-                fs::write(path, text).unwrap();
-            }
-            server
-        }
-
-        fn succeeds(&self, line: &str) -> bool {
-            let script = format!("{}{PROGRAMS}\n{line}", functions(self.0.path().to_str().unwrap()));
-            Command::new("sh").args(["-c", &script]).current_dir(&self.0).output().unwrap().status.success()
-        }
-
-        /// With `/` for its root.
-        fn read(&self, path: &str) -> Option<String> {
-            Some(
-                fs::read_to_string(self.0.path().join(path))
-                    .ok()?
-                    .replace(self.0.path().to_str().unwrap(), ""),
-            )
-        }
+    fn succeeds(server: &SampleServer, line: &str) -> bool {
+        server.run(&functions(server.root()), &format!("{PROGRAMS}\n{line}")).is_some()
     }
 
     #[test]
     fn an_override_is_written_through_no_link() {
-        let server = Server::with(&[("passwd", "root")]);
-        assert!(server.succeeds(
+        let server = SampleServer::with(&[("passwd", "root")]);
+        assert!(succeeds(
+            &server,
             "ln -s passwd override; ln -s passwd override.new; echo new | write_override override"
         ));
         assert_eq!(server.read("passwd").unwrap(), "root");
@@ -180,12 +156,12 @@ mod tests {
     #[test]
     fn a_unit_that_does_not_start_with_the_mount_is_started_without_it() {
         let (server, drop_in) =
-            (Server::with(&[]), "etc/systemd/system/nginx.service.d/stead-certificates.conf");
+            (SampleServer::with(&[]), "etc/systemd/system/nginx.service.d/stead-certificates.conf");
         let restarts = || server.read("calls").unwrap().matches("restart -- nginx.service").count();
-        assert!(!server.succeeds("echo broken | mount_in_unit nginx.service"));
+        assert!(!succeeds(&server, "echo broken | mount_in_unit nginx.service"));
         assert_eq!((server.read(drop_in), restarts()), (None, 2));
         for _ in 0..2 {
-            assert!(server.succeeds("echo good | mount_in_unit nginx.service"));
+            assert!(succeeds(&server, "echo good | mount_in_unit nginx.service"));
             assert_eq!((server.read(drop_in), restarts()), (Some("good\n".into()), 3));
         }
     }
@@ -201,15 +177,17 @@ mod tests {
             ("etc/systemd/system/nginx.service.d/own.conf", "[Service]"),
         ];
         files.extend(certificate.iter().map(|path| (path.as_str(), "stead's")));
-        let server = Server::with(&files);
-        assert!(server.succeeds(
+        let server = SampleServer::with(&files);
+        assert!(succeeds(
+            &server,
             r#"stand_in_for_certbot "$ROOT/etc/stead/certificates/www" "$ROOT/live" && rm -r live"#
         ));
-        assert!(
-            server.succeeds("echo good | mount_in_unit nginx.service; echo paths | open_sandbox; rm calls")
-        );
+        assert!(succeeds(
+            &server,
+            "echo good | mount_in_unit nginx.service; echo paths | open_sandbox; rm calls"
+        ));
 
-        assert!(server.succeeds("remove_overrides start"));
+        assert!(succeeds(&server, "remove_overrides start"));
 
         let calls = server.read("calls").unwrap();
         let up = "docker|compose|--project-name|shop|--project-directory|/my shop|--file|/my shop/compose.yml|up|--detach|--no-deps|\

@@ -6,45 +6,30 @@ use std::time::Duration;
 use stead_proto::features::database::bridge::Bridged;
 use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation, cluster_of_unit};
 
+use super::script::Script;
 use super::ssh::{Host, RemoteError, quoted};
 
 const WITHIN: Duration = Duration::from_secs(60);
-const DATABASE_PORT_SCRIPT: &str = include_str!("database_port.sh");
-/// Repeats its arguments for up to 30 s.
-const UNTIL: &str =
-    r#"until_it() { for try in $(seq 600); do "$@" 2> /dev/null && return; sleep 0.05; done; "$@"; }"#;
+const FUNCTIONS: &str = include_str!("leaving.sh");
 
 /// Installs units that take the place of the relay, and returns the database's own port.
 pub async fn prepare_database_port(host: &Host, spec: &DatabaseSpec) -> Result<u16, RemoteError> {
-    let (step, port) = ("prepare the database's port", spec.port);
-    let script = format!(
-        "set -eu; {}\nown=$(port); set -- {port} $((own))\n{DATABASE_PORT_SCRIPT}\necho $2",
-        functions(&spec.installation)
-    );
-    let said = host.run(step, &script, &[], WITHIN).await?;
-    said.trim().parse().ok().filter(|own| *own != 0).ok_or_else(|| RemoteError {
-        destination: host.destination().into(),
-        step: step.into(),
-        why: format!("{:?} is not a port", said.trim()),
-        advice: None,
+    let step = "prepare the database's port";
+    let script = functions(&spec.installation, "").call("prepare_port", &[&spec.port.to_string()]);
+    let said = host.run(step, script.text(), &[], WITHIN).await?;
+    said.trim().parse().ok().filter(|own| *own != 0).ok_or_else(|| {
+        RemoteError::new(host.destination(), step, format!("{:?} is not a port", said.trim()), None)
     })
 }
 
 /// Starts these units as soon as the relay has closed the port; containers on a bridge need none. Fails unless the agent has also undone its settings.
 pub async fn take_database_port(host: &Host, spec: &DatabaseSpec) -> Result<(), RemoteError> {
-    let port = spec.port;
-    let start = format!(
-        "is_free() {{ ! grep -q ' 0100007F:{port:04X} 00000000:0000 0A ' /proc/net/tcp; }}\n\
-         systemctl is-active --quiet database-port-{port}.socket || until_it is_free\n\
-         systemctl start database-port-{port}.socket"
-    );
-    let start = if spec.installation.bridged().is_some() { "" } else { &start };
-    let script = format!(
-        "set -eu; {}\n{UNTIL}\n{start}\n\
-         until_it is_released || {{ echo 'the agent has not undone its settings' >&2; exit 1; }}",
-        functions(&spec.installation)
-    );
-    let taken = host.run("let the database work without stead", &script, &[], WITHIN).await;
+    let mut script = functions(&spec.installation, "");
+    if spec.installation.bridged().is_none() {
+        script = script.call("take_port", &[&spec.port.to_string()]);
+    }
+    let script = script.call("wait_until_released", &[]);
+    let taken = host.run("let the database work without stead", script.text(), &[], WITHIN).await;
     taken.map(drop).map_err(|error| error.advising("see \"Remove a database\" in docs/databases.md"))
 }
 
@@ -70,42 +55,58 @@ pub async fn add_address(host: &Host, command: &str) -> Result<(), RemoteError> 
     host.run("add the endpoint's address", command, &[], WITHIN).await.map(drop)
 }
 
-/// Shell functions: `port` prints the database's own, and `is_released` tells whether it would start writable.
-fn functions(installation: &Installation) -> String {
-    let mysqld = |client: &str, settings: &str| {
-        format!(
-            "port() {{ setpriv --reuid mysql --regid mysql --clear-groups {client} --user=mysql --protocol=socket -Nse 'select @@port'; }}\n\
-             is_released() {{ [ ! -e /etc/mysql/{settings} ]; }}"
-        )
-    };
-    let postgres = |inside: &str| {
-        format!(
-            "port() {{ {inside} 'sed -n 4p \"$PGDATA/postmaster.pid\"'; }}\n\
-             is_released() {{ {inside} '[ ! -e \"$PGDATA/standby.signal\" ]'; }}"
-        )
-    };
-    match installation {
-        Installation::MySql => mysqld("mysql", "mysql.conf.d/zz-stead.cnf"),
+/// `root` is empty, except in tests.
+fn functions(installation: &Installation, root: &str) -> Script {
+    let (kind, place, version) = match installation {
+        Installation::MySql => ("mysql", String::new(), None),
         Installation::Unit(unit) => match cluster_of_unit(unit) {
-            Some((version, name)) => postgres(&format!(
-                "PGDATA=$(pg_conftool --short {version} {} show data_directory) sh -c",
-                quoted(name)
-            )),
-            None => mysqld("mariadb", "mariadb.conf.d/99-stead.cnf"),
+            Some((version, name)) => ("cluster", name.into(), Some(version.to_string())),
+            None => ("mariadb", String::new(), None),
         },
-        Installation::Directory { data, .. } => postgres(&format!("PGDATA={} sh -c", quoted(data))),
+        Installation::Directory { data, .. } => ("directory", data.clone(), None),
         Installation::Bridged(bridged) if installation.engine() == Engine::MariaDb => {
-            format!("is_released() {{ [ ! -e {}/conf.d/stead.cnf ]; }}", quoted(&bridged.directory()))
+            ("mariadb-bridged", bridged.directory(), None)
         }
         Installation::Container(name) | Installation::Bridged(Bridged { container: name, .. }) => {
-            postgres(&format!("docker exec {} sh -c", quoted(name)))
+            ("container", name.clone(), None)
         }
-    }
+    };
+    let version = version.unwrap_or_default();
+    Script::new(FUNCTIONS, &[("KIND", kind), ("PLACE", &place), ("VERSION", &version), ("ROOT", root)])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::script::SampleServer;
+
+    const PROGRAMS: &str = r#"systemctl() { true; }; pg_conftool() { echo "$ROOT/$2/$3"; }"#;
+
+    fn on_cluster(server: &SampleServer, line: &str) -> Option<String> {
+        let cluster = Installation::Unit("postgresql@17-main".into());
+        server.run(&functions(&cluster, server.root()), &format!("{PROGRAMS}\n{line}"))
+    }
+
+    #[test]
+    fn the_relays_port_leads_to_the_databases_own_and_to_nothing_that_its_account_has_written() {
+        for (port, is_taken) in [("5433", true), ("1 --exit-idle-time=1", false), ("", false)] {
+            let server = SampleServer::with(&[
+                ("17/main/postmaster.pid", &format!("7\n/data\n1\n{port}\n")),
+                ("usr/lib/systemd/systemd-socket-proxyd", ""),
+                ("etc/systemd/system/other.service", ""),
+            ]);
+            assert_eq!(on_cluster(&server, "prepare_port 6432").is_some(), is_taken, "{port}");
+            let unit = server.read("etc/systemd/system/database-port-6432.service");
+            assert_eq!(unit.map(|unit| unit.contains(" 127.0.0.1:5433\n")), is_taken.then_some(true));
+        }
+    }
+
+    #[test]
+    fn a_database_that_would_start_as_a_standby_is_not_released() {
+        let server = SampleServer::with(&[("17/main/standby.signal", "")]);
+        assert_eq!(on_cluster(&server, "is_released"), None);
+        assert!(on_cluster(&server, "rm 17/main/standby.signal; wait_until_released").is_some());
+    }
 
     #[test]
     fn a_servers_answer_adds_nothing_to_the_command_for_an_address() {

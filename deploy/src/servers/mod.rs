@@ -1,6 +1,6 @@
 //! Deploys a mesh to real servers over the system's ssh.
 //!
-//! Each step is a small POSIX shell script sent as one command. The operator's SSH agent, configuration, jump
+//! Each step is a function of a POSIX shell script, sent as one command. The operator's SSH agent, configuration, jump
 //! hosts and sudo therefore work as usual, and the server needs only a shell.
 //!
 //! **Invariant.** Every step is idempotent, so a deployment can be interrupted at any point and run again.
@@ -13,6 +13,7 @@ pub mod application;
 pub mod dependents;
 pub mod leaving;
 pub mod program;
+mod script;
 pub mod ssh;
 pub mod steps;
 pub mod supplies;

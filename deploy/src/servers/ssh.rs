@@ -56,12 +56,19 @@ pub struct RemoteError {
     pub step: String,
     pub why: String,
     pub advice: Option<&'static str>,
+    /// Whether the connection has failed, and not the step itself.
+    pub is_lost: bool,
 }
 
 impl RemoteError {
+    #[must_use]
+    pub fn new(destination: &str, step: &str, why: String, advice: Option<&'static str>) -> Self {
+        Self { destination: destination.into(), step: step.into(), why, advice, is_lost: false }
+    }
+
     /// Gives the advice for a step that has failed by itself, not with its connection.
     pub(super) fn advising(self, advice: &'static str) -> Self {
-        Self { advice: self.advice.filter(|given| *given == LOST).or(Some(advice)), ..self }
+        if self.is_lost { self } else { Self { advice: Some(advice), ..self } }
     }
 }
 
@@ -87,12 +94,7 @@ impl Ssh {
 
     /// The `HostName` that the ssh configuration gives for `destination`, or else the host itself.
     pub async fn hostname(&self, destination: &str) -> Result<String, RemoteError> {
-        let failed = |why: String| RemoteError {
-            destination: destination.into(),
-            step: "read the ssh configuration".into(),
-            why,
-            advice: None,
-        };
+        let failed = |why: String| RemoteError::new(destination, "read the ssh configuration", why, None);
         let asked = self.call(&["-G", "--", destination]).stdin(Stdio::null()).output();
         let asked = timeout(DEADLINE, asked).await.map_err(|_| failed("timed out".into()))?;
         let asked = asked.map_err(|error| failed(format!("cannot start ssh: {error}")))?;
@@ -119,12 +121,7 @@ impl Ssh {
 impl Host {
     /// Connects. ssh may prompt for passphrases and host keys, so connect to one host at a time.
     pub async fn connect(ssh: Arc<Ssh>, destination: &str) -> Result<Self, RemoteError> {
-        let failed = |why: String, advice| RemoteError {
-            destination: destination.into(),
-            step: "connect".into(),
-            why,
-            advice,
-        };
+        let failed = |why: String, advice| RemoteError::new(destination, "connect", why, advice);
         let mut master =
             ssh.call(&["-o", "ControlMaster=yes", "-o", "ControlPersist=no", "-N", "--", destination]);
         master.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -177,19 +174,16 @@ impl Host {
         input: &[u8],
         deadline: Duration,
     ) -> Result<String, RemoteError> {
-        let failed = |why: String, advice| RemoteError {
-            destination: self.destination.clone(),
-            step: step.into(),
-            why,
-            advice,
-        };
+        let failed = |why: String, advice| RemoteError::new(&self.destination, step, why, advice);
         let output = timeout(deadline, self.output(script, input)).await;
         let output = output.map_err(|_| failed(format!("timed out after {} s", deadline.as_secs()), None))?;
         let output = output.map_err(|error| failed(format!("ssh: {error}"), None))?;
         let complaint = String::from_utf8_lossy(&output.stderr);
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(NO_CONNECTION) => Err(failed(last_lines(&complaint), Some(LOST))),
+            Some(NO_CONNECTION) => {
+                Err(RemoteError { is_lost: true, ..failed(last_lines(&complaint), Some(LOST)) })
+            }
             Some(code) if complaint.trim().is_empty() => Err(failed(format!("exit status {code}"), None)),
             Some(_) | None => Err(failed(last_lines(&complaint), advice(&complaint))),
         }
@@ -227,12 +221,7 @@ impl Host {
         script: &str,
         deadline: Duration,
     ) -> Result<RunningScript, RemoteError> {
-        let failed = |why: String| RemoteError {
-            destination: self.destination.clone(),
-            step: step.into(),
-            why,
-            advice: None,
-        };
+        let failed = |why: String| RemoteError::new(&self.destination, step, why, None);
         let mut call = self.script(script);
         call.stderr(Stdio::null());
         let mut child = call.spawn().map_err(|error| failed(format!("ssh: {error}")))?;

@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::script::Script;
 use super::ssh::{Host, RemoteError, quoted, words};
 
 const SHORT: Duration = Duration::from_secs(30);
 /// Another run of the package manager may have to end first.
 const INSTALL: Duration = Duration::from_secs(600);
 /// The agent's unit has this path; a login without a terminal may lack `sbin`.
-const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const FUNCTIONS: &str = include_str!("supplies.sh");
 const INSTALL_SCRIPT: &str = include_str!("install_packages.sh");
 const SECRET_SCRIPT: &str = include_str!("place_secret.sh");
 
@@ -30,12 +32,8 @@ pub async fn find_files(
     host: &Host,
     paths: &BTreeSet<&str>,
 ) -> Result<BTreeMap<String, FoundFile>, RemoteError> {
-    let script = format!(
-        "for f in {}; do if [ -s \"$f\" ]; then\n\
-         printf '%s %s %s\\n' \"$(sha256sum < \"$f\" | cut -d ' ' -f 1)\" \"$(stat -Lc %a \"$f\")\" \"$f\"; fi; done",
-        words(paths.iter().copied())
-    );
-    let said = host.run("check for the files that the site needs", &script, &[], SHORT).await?;
+    let script = Script::new(FUNCTIONS, &[]).call("find_files", &Vec::from_iter(paths.iter().copied()));
+    let said = host.run("check for the files that the site needs", script.text(), &[], SHORT).await?;
     let file = |line: &str| {
         let (hash, rest) = line.split_once(' ')?;
         let (mode, path) = rest.split_once(' ')?;
@@ -52,16 +50,14 @@ pub async fn place_secret(host: &Host, path: &str, bytes: &[u8]) -> Result<(), R
 
 /// Those of `programs` that are not installed.
 pub async fn missing_programs(host: &Host, programs: &[&str]) -> Result<BTreeSet<String>, RemoteError> {
-    let programs = words(programs.iter().copied());
-    let script =
-        format!("{PATH}; for p in {programs}; do command -v \"$p\" > /dev/null || echo \"$p\"; done");
-    let said = host.run("check for the programs that the site needs", &script, &[], SHORT).await?;
+    let script = Script::new(FUNCTIONS, &[("PATH", PATH)]).call("missing_programs", programs);
+    let said = host.run("check for the programs that the site needs", script.text(), &[], SHORT).await?;
     Ok(said.lines().map(String::from).collect())
 }
 
 /// Installs the package that has `program`, with apt or dnf.
 pub async fn install(host: &Host, program: &str) -> Result<(), RemoteError> {
-    let script = format!("{PATH}; set -- {}\n{INSTALL_SCRIPT}", words([program, package_of(program)]));
+    let script = format!("PATH={PATH}; set -- {}\n{INSTALL_SCRIPT}", words([program, package_of(program)]));
     host.run(&format!("install {}", package_of(program)), &script, &[], INSTALL).await.map(drop)
 }
 
@@ -74,6 +70,7 @@ pub fn package_of(program: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::script::SampleServer;
     use std::fs;
     use std::io::Write as _;
     use std::os::unix::fs::PermissionsExt as _;
@@ -86,6 +83,14 @@ mod tests {
         let mut child = shell.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(sent.as_bytes()).unwrap();
         child.wait().unwrap().success()
+    }
+
+    #[test]
+    fn an_empty_file_counts_as_missing() {
+        let server = SampleServer::with(&[("my token", "secret"), ("empty", "")]);
+        let said =
+            server.run(&Script::new(FUNCTIONS, &[]), "chmod 640 my*; find_files empty 'my token' gone");
+        assert_eq!(said.unwrap().split_once(' ').unwrap().1, "640 my token\n");
     }
 
     #[test]

@@ -35,6 +35,12 @@ pub fn is_within(path: impl AsRef<[u8]>, directory: impl AsRef<[u8]>) -> bool {
         .is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
 }
 
+/// The directory that has `path` in it. Empty for what lies in `/`.
+#[must_use]
+pub fn parent_of(path: &str) -> &str {
+    path.rsplit_once('/').unwrap_or_default().0
+}
+
 pub(crate) fn check_texts(table: &str, texts: [&String; 2], report_error: &mut impl FnMut(&str, String)) {
     for (key, _) in ["title", "message"].iter().zip(texts).filter(|(_, text)| text.len() > TEXT_BYTES_MAX) {
         report_error(&format!("{table}.{key}"), format!("keep it below {TEXT_BYTES_MAX} bytes"));

@@ -78,11 +78,13 @@ pub(super) async fn prepare(server: &mut Server) -> Result<PublicKey, RemoteErro
     if server.survey.fact("key") != "yes" {
         server.changed.push("key");
     }
-    key.parse().map_err(|_| RemoteError {
-        destination: host.destination().into(),
-        step: "read the node's key".into(),
-        why: format!("expected a public key, got {key:?}"),
-        advice: None,
+    key.parse().map_err(|_| {
+        RemoteError::new(
+            host.destination(),
+            "read the node's key",
+            format!("expected a public key, got {key:?}"),
+            None,
+        )
     })
 }
 
@@ -122,11 +124,13 @@ fn create_mesh(
 pub(super) async fn configure(server: &mut Server, genesis: &[u8], home: &Path) -> Result<(), RemoteError> {
     let host = &server.host;
     let read = |name: &str| {
-        std::fs::read(home.join(name)).map_err(|error| RemoteError {
-            destination: host.destination().into(),
-            step: format!("read {}", home.join(name).display()),
-            why: error.to_string(),
-            advice: None,
+        std::fs::read(home.join(name)).map_err(|error| {
+            RemoteError::new(
+                host.destination(),
+                &format!("read {}", home.join(name).display()),
+                error.to_string(),
+                None,
+            )
         })
     };
     let mut files = vec![(GENESIS, genesis.to_vec())];

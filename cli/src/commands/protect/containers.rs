@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use stead_proto::features::database::bridge::{Bridged, DIRECTORIES, Network, Product};
 use stead_proto::features::database::spec::Installation;
 use stead_proto::features::jobs::spec::JobTarget;
-use stead_proto::site::values::is_within;
+use stead_proto::site::values::{is_within, parent_of};
 
 /// Mounts of the system, for a project that does not run. The survey names the others.
 const SYSTEM_MOUNTS: &str =
@@ -91,8 +91,7 @@ fn add_project(
         .values()
         .chain(config.configs.values())
         .filter_map(|resource| resource.file.as_deref());
-    let is_home = project.directory == "/root"
-        || project.directory.rsplit_once('/').is_some_and(|(above, _)| above == "/home");
+    let is_home = project.directory == "/root" || parent_of(&project.directory) == "/home";
     let own = if is_home { project.override_file() } else { project.directory.clone() };
     for path in [own.as_str()].into_iter().chain(project.files()).chain(resources) {
         plan.add(path, &project.name, Fate::Release);

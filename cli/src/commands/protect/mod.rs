@@ -171,17 +171,18 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
     let answers = if context.exists() { open()?.ask().await } else { Answers::new() };
     let mesh = Agreement::of(&answers);
     let reached = stage_of(&mesh)?;
-    let goal = if args.witness.is_some() { Goal::Protect } else { Goal::Replace };
-    let file = match &args.witness {
-        Some(witness) => site_file(args, [&first, standby], witness, context.exists()).await?,
-        None if context.exists() => replacement::site_to_keep(args, [&first, standby], &open()?).await?,
+    let servers = [&first, standby];
+    let (goal, file) = match &args.witness {
+        Some(witness) => (Goal::Protect, site_file(args, servers, witness, context.exists()).await?),
+        None if context.exists() => {
+            (Goal::Replace, replacement::site_to_keep(args, servers, (&mesh, reached), &open()?).await?)
+        }
         None => return Err(replacement::without_mesh()),
     };
     if let Some(witness) = &args.witness
         && !context.exists()
     {
-        let [kept, standby] =
-            [&first, standby].map(|server| (server.name.clone(), server.host.destination().into()));
+        let [kept, standby] = servers.map(|server| (server.name.clone(), server.host.destination().into()));
         Begun { kept, standby, witness: name_and_destination(witness)? }.record(&context)?;
     }
     let steps = Steps {

@@ -11,7 +11,7 @@ use stead_proto::features::database::spec::{Engine, Installation};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX};
-use stead_proto::site::values::{is_plain_path, is_within};
+use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -155,7 +155,7 @@ impl Plan {
         );
         self.add(path, user, fate);
         for (file, owner) in databases {
-            let directory = file.rsplit_once('/').unwrap_or_default().0;
+            let directory = parent_of(file);
             let fate =
                 shared(survey, [file, directory], Some(*owner), |is_of_root| Fate::Sqlite { is_of_root });
             self.add(

@@ -1,7 +1,7 @@
 //! `stead protect --replace`: what must hold before a new standby takes the place of a lost server.
 
 use super::steps::Server;
-use super::{ProtectArgs, plan_for, site_text, stage_of, unfit};
+use super::{ProtectArgs, plan_for, site_text, unfit};
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::session::{Session, settled_state};
@@ -20,14 +20,13 @@ const NO_MESH: &str = "--replace needs a mesh that answers, and that `stead prot
 pub(super) async fn site_to_keep(
     args: &ProtectArgs,
     [first, standby]: [&Server; 2],
+    (mesh, reached): (&Agreement<'_>, Option<Stage>),
     session: &Session,
 ) -> Result<SiteFile, Failure> {
-    let answers = session.ask().await;
-    let mesh = Agreement::of(&answers);
-    if stage_of(&mesh)? != Some(Stage::Whole) {
+    if reached != Some(Stage::Whole) {
         return Err(refused(NO_MESH));
     }
-    let (loaded, state) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, settled_state(&mesh)?);
+    let (loaded, state) = (SiteFile::load(&args.site).map_err(Failure::Problems)?, settled_state(mesh)?);
     let holder = state.site.endpoints.keys().find_map(|name| mesh.holding(name).holder);
     let file = with_new_address(args, &loaded, state, standby)?;
     if !is_same_but_for_address(&file.site, &state.site, standby) {
@@ -71,7 +70,7 @@ pub(super) async fn site_to_keep(
             site: Box::new(file.site.clone()),
             text: file.text.clone(),
         };
-        order(session, act, &answers, String::new()).await?;
+        order(session, act, &session.ask().await, String::new()).await?;
     }
     Ok(file)
 }

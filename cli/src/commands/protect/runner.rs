@@ -105,6 +105,9 @@ pub(super) async fn wait(
         return Ok(());
     }
     let advice = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
+    if advice.is_empty() {
+        return Err(Failure::Failed(format!("gave up {waiting}: see `stead status --all`. {AGAIN}")));
+    }
     Err(Failure::Failed(format!("gave up {waiting}:\n- {advice}\nCorrect that. {AGAIN}")))
 }
 

@@ -2,7 +2,7 @@
 
 use super::survey::Survey;
 use stead_proto::features::files::spec::may_belong_to_root;
-use stead_proto::site::values::is_within;
+use stead_proto::site::values::{is_within, parent_of};
 
 /// Whoever owns them, their files are run, let somebody log in, or are the last copy of something.
 const NEVER: [&str; 7] = [
@@ -23,7 +23,7 @@ pub(super) fn refusal(
     owner: Option<u32>,
 ) -> Option<&'static str> {
     let is_of_docker = !survey.docker_root.is_empty() && is_within(path, &survey.docker_root);
-    let is_home = path.rsplit_once('/').is_some_and(|(above, _)| above == "/home");
+    let is_home = parent_of(path) == "/home";
     if is_home
         || path.split('/').any(|part| part == ".ssh")
         || NEVER.iter().any(|never| is_within(path, never))

@@ -206,7 +206,7 @@ impl Steps<'_> {
         .await?;
         let args = DrillArgs::of(name(ENDPOINT)?);
         let drilled = async {
-            let result = drill::run(session, &args).await?;
+            let result = Box::pin(drill::run(session, &args)).await?;
             success_of(&result)?;
             Ok(result)
         };
@@ -276,14 +276,14 @@ impl Steps<'_> {
 
     /// The sync gives each directory its owner. The mesh's site tells which there are so far.
     async fn copy_files(&self, session: &Session, start: Start) -> Result<(), Failure> {
-        // A sync refuses a source whose new checks have not passed yet.
+        // A sync refuses a source whose new checks have not passed yet. After a takeover, the standby is the source.
         let is_served = |mesh: &Agreement<'_>| {
-            let both = mesh.state().zip(report_of(mesh, self.first));
-            both.is_some_and(|(state, report)| {
-                state.site.endpoints.keys().all(|name| report.serves_visitors(&state.site, name))
-            })
+            let Some(site) = mesh.state().map(|state| &state.site) else { return false };
+            let mut reports =
+                [self.first, self.standby].into_iter().filter_map(|server| report_of(mesh, server));
+            reports.any(|report| site.endpoints.keys().all(|name| report.serves_visitors(site, name)))
         };
-        wait(session, SOON, "the first server passes its checks", is_served).await?;
+        wait(session, SOON, "the holder passes its checks", is_served).await?;
         self.sync(session, start).await?;
         let has_files = |mesh: &Agreement<'_>| {
             let seen = |name| report_of(mesh, self.standby)?.files.get(name);

@@ -318,12 +318,14 @@ impl Interruption {
         Ok(Self(signals))
     }
 
-    pub(crate) async fn received(&mut self) {
+    /// `None` if a signal comes before `work` ends.
+    pub(crate) async fn unless_received<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
+            result = work => Some(result),
+            _ = interrupt.recv() => None,
+            _ = terminate.recv() => None,
+            _ = hangup.recv() => None,
         }
     }
 }

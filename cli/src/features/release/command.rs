@@ -131,10 +131,8 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, 
     let act = Act::Sync { from, fingerprint: source.fingerprint };
     let index = order(session, act, &session.ask().await, String::new()).await?.index;
     let mut interruption = Interruption::catch_signals(session)?;
-    tokio::select! {
-        ended = finish(session, from, index) => ended,
-        () = interruption.received() => Err(goes_on("interrupted")),
-    }
+    let ended = interruption.unless_received(finish(session, from, index)).await;
+    ended.unwrap_or_else(|| Err(goes_on("interrupted")))
 }
 
 fn source(state: &State, named: Option<&Name>) -> Result<(Scope, NodeId), Failure> {

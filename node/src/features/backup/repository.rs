@@ -232,7 +232,9 @@ fn read_secret(path: &str) -> Result<Zeroizing<String>, Error> {
 /// The scratch server's user must be able to pass through it, and nobody may put links into it.
 fn make_directory(path: &Path) -> Result<(), Error> {
     if !path.exists() {
-        path.parent().map(make_directory).transpose()?;
+        if let Some(parent) = path.parent() {
+            make_directory(parent)?;
+        }
         let made =
             fs::create_dir(path).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o711)));
         made.map_err(Error::at(path))?;

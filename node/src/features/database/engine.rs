@@ -66,9 +66,11 @@ impl Installed {
             ));
         }
         let is_off = local.server.position().is_none();
-        // Each engine's query names that setting first, so that no other one hides it, and with these words.
-        local.needs_no_password =
-            local.unsafe_setting.as_ref().is_some_and(|advice| advice.contains("will connect from"));
+        // Each engine's query names that setting first, so that no other one hides it, and begins it with this code.
+        if let Some(advice) = local.unsafe_setting.as_ref().and_then(|it| it.strip_prefix("no-password:")) {
+            local.unsafe_setting = Some(advice.into());
+            local.needs_no_password = true;
+        }
         Local { is_being_upgraded: is_off && packages::is_busy(&Root::of_this_server()), ..local }
     }
 

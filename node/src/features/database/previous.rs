@@ -3,6 +3,7 @@
 //! **Invariant.** It never takes the room that the next copy needs. The oldest is the last to give way, so repeated copies do not
 //! push out the data from before an attack.
 
+use std::ffi::OsStr;
 use std::path::Path;
 
 use jiff::{SignedDuration, Timestamp};
@@ -15,7 +16,7 @@ const PREFIX: &str = "previous-";
 const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Runs in `$SIDE`. `$TEXT` is the first name that is young enough. Only the oldest and the newest are kept.
-pub(super) const EXPIRE: &str = r#"
+const EXPIRE: &str = r#"
 cd "$SIDE"
 set -- $(ls -dr previous-*Z)
 newest=$1
@@ -34,7 +35,13 @@ pub(super) fn name(must_stay: bool) -> String {
     name_at(if must_stay { "replaced-" } else { PREFIX }, Timestamp::now())
 }
 
-/// Runs `script`, which is [`EXPIRE`] for the directory `side`, in the background. During an absence nothing is too old.
+/// Makes `shell` delete the old data in `side`, which is the path as that shell sees it.
+pub(super) fn expiry(mut shell: Command, side: impl AsRef<OsStr>) -> Command {
+    shell.args(["-ec", EXPIRE]).env("SIDE", side);
+    shell
+}
+
+/// Runs `script`, which is the [`expiry`] of the directory `side`, in the background. During an absence nothing is too old.
 pub(super) fn expire(side: &Path, mut script: Command, is_absent: bool) {
     let mut entries = std::fs::read_dir(side).into_iter().flatten().flatten();
     if !entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())) {

@@ -264,7 +264,9 @@ impl Relay {
         };
         let mut socket = tcp_socket().ok()?.connect((address, port).into()).await.ok()?;
         // While that process lives, no other can have its port.
-        Path::new("/proc").join(pid.to_string()).exists().then_some(())?;
+        if !Path::new("/proc").join(pid.to_string()).exists() {
+            return None;
+        }
         socket.set_nodelay(true).ok()?;
         if self.engine(opening.port)? == Engine::Postgres {
             socket.write_all(&opening.packet).await.ok()?;

@@ -82,7 +82,9 @@ impl Checker {
                 + if scanner.busy_since.is_some() { SCAN_WHILE_BUSY_EVERY } else { SCAN_EVERY };
             loop {
                 let state = self.context.states.borrow_and_update().clone();
-                (state.site.integrity == policy).then_some(())?;
+                if state.site.integrity != policy {
+                    return None;
+                }
                 if let Some(scan) = &scan {
                     self.report(&state, scan, &mut reported).await;
                 }

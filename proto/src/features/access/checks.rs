@@ -188,7 +188,9 @@ impl AccessChecks {
         if ports.asked != asked {
             (ports.asked, ports.schedule.due) = (asked.clone(), now);
         }
-        ports.schedule.begins(now, PORTS_EVERY).then_some(())?;
+        if !ports.schedule.begins(now, PORTS_EVERY) {
+            return None;
+        }
         // What is open within a private network says nothing about the internet.
         let at = context.host_addresses(node, 0);
         let at: Vec<IpAddr> = at.iter().map(SocketAddr::ip).filter(|address| !is_private(*address)).collect();

@@ -6,7 +6,7 @@ use crate::features::jobs::spec::JobTarget;
 use crate::id::Name;
 use crate::limits::{DIRECTORIES_MAX, FILES_EVERY_MS, FILES_SERVERS_MAX, SECTIONS_MAX_AT_FIRST};
 use crate::site::Site;
-use crate::site::values::{is_plain_path, is_within};
+use crate::site::values::{is_plain_path, is_within, parent_of};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -87,7 +87,7 @@ impl FilesSpec {
     /// Its own path, or that of the directory in which the database is.
     #[must_use]
     pub fn directory(&self) -> &str {
-        if self.is_sqlite() { self.path.rsplit_once('/').unwrap_or_default().0 } else { &self.path }
+        if self.is_sqlite() { parent_of(&self.path) } else { &self.path }
     }
 
     #[must_use]

@@ -6,6 +6,7 @@
 //! Routine events lead to a new decision only if they change one of its inputs. Debug builds decide after every event, and
 //! assert that nothing was missed.
 
+use super::since::Since;
 use crate::features::forwarding::{Admission, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
 use crate::id::{Name, NodeId};
 use crate::limits::{ADDRESSES_MAX, PATIENCE};
@@ -36,11 +37,11 @@ pub(crate) struct ForwardingState {
     forwarder: Option<ForwarderSeen>,
     decided: Option<Forwarding>,
     /// Since when each server can serve each endpoint.
-    ready_since: BTreeMap<(Name, NodeId), Instant>,
+    ready_since: Since<(Name, NodeId)>,
     /// Since when each peer can forward to this node.
-    connected_since: BTreeMap<NodeId, Instant>,
+    connected_since: Since<NodeId>,
     /// Since when this node cannot forward to each peer, although the peer's forwarder works.
-    unreachable_since: BTreeMap<NodeId, Instant>,
+    unreachable_since: Since<NodeId>,
     /// Until when a name keeps the peers that the previous agent listed.
     keeps_listing_until: Instant,
     /// `None` if an input has changed since.
@@ -78,12 +79,8 @@ impl Mesh {
     }
 
     pub(crate) fn forwarder_seen(&self, now: Instant) -> Option<ForwarderSeen> {
-        let lasting = self
-            .forwarding
-            .unreachable_since
-            .iter()
-            .filter(|(_, since)| now.since(**since) >= UNREACHABLE_AFTER);
-        let unreachable = lasting.map(|(node, _)| *node).collect();
+        let unreachable =
+            self.forwarding.unreachable_since.lasting(now, UNREACHABLE_AFTER).copied().collect();
         Some(ForwarderSeen { unreachable, ..self.forwarding.forwarder.clone()? })
     }
 
@@ -121,8 +118,8 @@ impl Mesh {
         let ForwardingState { ready_since, connected_since, keeps_listing_until, .. } = &self.forwarding;
         let stale = self.peer_table.rows().values().map(|row| row.received.after(PATIENCE));
         let ended = self.leases.all().values().filter_map(|lease| Some(lease.promise()?.end()));
-        let heavier = ready_since.values().flat_map(|since| slow_start_steps(*since));
-        let listed = connected_since.values().map(|since| since.after(LISTED_AFTER));
+        let heavier = ready_since.all().flat_map(|(_, since)| slow_start_steps(since));
+        let listed = connected_since.all().map(|(_, since)| since.after(LISTED_AFTER));
         let all = stale.chain(ended).chain(heavier).chain(listed).chain([*keeps_listing_until]);
         all.filter(|at| *at > after).min().unwrap_or(Instant::NEVER)
     }
@@ -144,43 +141,39 @@ impl Mesh {
     }
 
     fn track_servers(&mut self, now: Instant) {
-        let (mut ready_since, mut connected_since) = (BTreeMap::new(), BTreeMap::new());
+        let (mut ready, mut connected) = (Vec::new(), Vec::new());
         for node in self.servers().filter(|node| self.is_in_service(*node)) {
             for (name, spec, _) in self.forwarded_endpoints() {
                 let is_ready =
                     if node == self.me { self.is_ready(spec) } else { self.reports_healthy(now, node, spec) };
                 if is_ready {
-                    let key = (name.clone(), node);
-                    let since = self.forwarding.ready_since.get(&key).copied().unwrap_or(now);
-                    ready_since.insert(key, since);
+                    ready.push((name.clone(), node));
                 }
             }
-            let seen = self.peer_table.fresh_report(now, node).and_then(|report| report.forwarder.as_ref());
-            if node != self.me
-                && seen
-                    .is_some_and(|seen| seen.problem.is_none() && seen.activity.connected.contains(&self.me))
-            {
-                connected_since
-                    .insert(node, self.forwarding.connected_since.get(&node).copied().unwrap_or(now));
+            if node != self.me && self.can_forward(now, node, self.me) {
+                connected.push(node);
             }
         }
-        (self.forwarding.ready_since, self.forwarding.connected_since) = (ready_since, connected_since);
+        self.forwarding.ready_since.update(ready, now);
+        self.forwarding.connected_since.update(connected, now);
+    }
+
+    /// By the report of `from`.
+    pub(super) fn can_forward(&self, now: Instant, from: NodeId, to: NodeId) -> bool {
+        self.working_forwarder(now, from).is_some_and(|seen| seen.activity.connected.contains(&to))
+    }
+
+    fn working_forwarder(&self, now: Instant, node: NodeId) -> Option<&ForwarderSeen> {
+        self.peer_table.fresh_report(now, node)?.forwarder.as_ref().filter(|seen| seen.problem.is_none())
     }
 
     fn track_unreachable(&mut self, now: Instant) {
-        let unreachable = |node: NodeId| {
-            let (own, other) = (
-                self.forwarding.forwarder.as_ref()?,
-                self.peer_table.fresh_report(now, node)?.forwarder.as_ref()?,
-            );
-            let since = self.forwarding.unreachable_since.get(&node).copied().unwrap_or(now);
-            let both_work = own.problem.is_none() && other.problem.is_none();
-            (both_work && !own.activity.connected.contains(&node)).then_some((node, since))
-        };
-        self.forwarding.unreachable_since = match self.forwarding.forwarder {
-            Some(_) => self.peers().filter_map(unreachable).collect(),
-            None => BTreeMap::new(),
-        };
+        let mut unreachable = Vec::new();
+        if let Some(own) = self.forwarding.forwarder.as_ref().filter(|own| own.problem.is_none()) {
+            let unconnected = self.peers().filter(|node| !own.activity.connected.contains(node));
+            unreachable.extend(unconnected.filter(|node| self.working_forwarder(now, *node).is_some()));
+        }
+        self.forwarding.unreachable_since.update(unreachable, now);
     }
 
     fn decide_forwarding(&self, now: Instant) -> Forwarding {
@@ -222,8 +215,8 @@ impl Mesh {
     fn weights(&self, now: Instant, endpoint: &Name, serve: Serve) -> BTreeMap<NodeId, u8> {
         let weight = |node: NodeId| {
             let since =
-                self.forwarding.ready_since.get(&(endpoint.clone(), node)).filter(|_| serve == Serve::All)?;
-            let steps = slow_start_steps(*since).filter(|at| now >= *at);
+                self.forwarding.ready_since.of(&(endpoint.clone(), node)).filter(|_| serve == Serve::All)?;
+            let steps = slow_start_steps(since).filter(|at| now >= *at);
             Some(steps.fold(WEIGHT_MAX / 4, |weight, _| weight + WEIGHT_MAX / 4))
         };
         let in_service = self.servers().filter(|node| self.is_in_service(*node));
@@ -269,9 +262,8 @@ impl Mesh {
 
     fn listed(&self, now: Instant) -> BTreeSet<IpAddr> {
         let can_receive = self.forwarding.forwarder.as_ref().is_some_and(|seen| seen.problem.is_none());
-        let connected = self.forwarding.connected_since.iter();
-        let steady = connected.filter(|(_, since)| can_receive && now.since(**since) >= LISTED_AFTER);
-        let forwarders = steady.filter_map(|(node, _)| self.forwarder_of(*node));
+        let steady = self.forwarding.connected_since.lasting(now, LISTED_AFTER).filter(|_| can_receive);
+        let forwarders = steady.filter_map(|node| self.forwarder_of(*node));
         forwarders.flat_map(|seen| seen.public.iter().copied().take(ADDRESSES_MAX)).collect()
     }
 }

@@ -8,5 +8,6 @@ pub(super) mod leases;
 pub(super) mod records;
 pub(super) mod rollback_check;
 pub(super) mod shutdown;
+mod since;
 pub(super) mod tiebreak;
 pub(super) mod token_server;

@@ -17,6 +17,7 @@ use alloc::collections::BTreeMap;
 use alloc::{format, vec::Vec};
 
 use super::forwarding::LISTED_AFTER;
+use super::since::Since;
 
 /// A new holder waits so long for the token server before it reports a problem.
 const SILENT_AFTER: Span = Span::from_ms(10_000);
@@ -26,7 +27,7 @@ const SILENT_AFTER: Span = Span::from_ms(10_000);
 pub(crate) struct TokenServer {
     destinations: BTreeMap<Name, Destination>,
     /// Since when the first server can forward to the second.
-    connected_since: BTreeMap<(NodeId, NodeId), Instant>,
+    connected_since: Since<(NodeId, NodeId)>,
     /// What its own routing has found.
     results: BTreeMap<Name, RoutingSeen>,
 }
@@ -83,15 +84,15 @@ impl Mesh {
                 .proven_holder(now, name)
                 .filter(|(_, holder)| before.is_none_or(|(_, known)| known != *holder));
             let (epoch, holder) = other.or(before)?;
-            let is_listed = |((_, to), since): &(&(NodeId, NodeId), &Instant)| {
+            let is_listed = |((_, to), since): &(&(NodeId, NodeId), Instant)| {
                 *to == holder
                     && spec.forward.is_some()
-                    && (**since == Instant::ZERO || now.since(**since) >= LISTED_AFTER)
+                    && (*since == Instant::ZERO || now.since(*since) >= LISTED_AFTER)
             };
             let listed = self
                 .token_server
                 .connected_since
-                .iter()
+                .all()
                 .filter(is_listed)
                 .map(|((from, _), _)| *from)
                 .collect();
@@ -138,26 +139,21 @@ impl Mesh {
 
     /// The rule by which a holder with its own token lists its peers, for every pair of servers.
     fn track_forwarders(&mut self, now: Instant) {
-        let works = |node: NodeId| {
-            self.peer_table.last_report(node)?.forwarder.as_ref().filter(|seen| seen.problem.is_none())
+        let can_receive = |node: &NodeId| {
+            let seen = self.peer_table.last_report(*node).and_then(|report| report.forwarder.as_ref());
+            seen.is_some_and(|seen| seen.problem.is_none())
         };
         // An agent that has just started has not watched them, and must not drop them from the name.
         let begun = if now.since(self.started) < PATIENCE.plus(LISTED_AFTER) { Instant::ZERO } else { now };
-        let mut next = BTreeMap::new();
-        for from in self
-            .servers()
-            .filter(|node| self.is_in_service(*node) && self.peer_table.fresh_report(now, *node).is_some())
-        {
-            for to in self.servers().filter(|to| {
-                works(*to).is_some() && works(from).is_some_and(|seen| seen.activity.connected.contains(to))
-            }) {
-                next.insert(
-                    (from, to),
-                    self.token_server.connected_since.get(&(from, to)).copied().unwrap_or(begun),
-                );
+        let mut connected = Vec::new();
+        for from in self.servers().filter(|node| self.is_in_service(*node)) {
+            for to in self.servers().filter(can_receive) {
+                if self.can_forward(now, from, to) {
+                    connected.push((from, to));
+                }
             }
         }
-        self.token_server.connected_since = next;
+        self.token_server.connected_since.update(connected, begun);
     }
 
     /// This server's routing, from the token server's report. `None` if the last result stands.

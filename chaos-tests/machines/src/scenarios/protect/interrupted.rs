@@ -98,7 +98,7 @@ impl Scene {
             "{cause} has not ended step {step}"
         );
         ensure!(said.contains("Run the same command again"), "after {cause}, it does not say how to go on");
-        self.visitor.wait_until_served()?;
+        ensure!(self.visitor.wait_until_served()? == "web1", "after {cause}, the site is not back on web1");
         self.visitor.report(&format!("until {cause} in step {step}"));
         Ok(())
     }

@@ -67,9 +67,7 @@ impl MariaDb {
     }
 
     pub(in crate::features::database) fn expiry(&self) -> (&Path, Command) {
-        let mut command = Command::new("/bin/sh");
-        command.args(["-ec", previous::EXPIRE]).env("SIDE", &self.directory.side);
-        (&self.directory.side, command)
+        (&self.directory.side, previous::expiry(Command::new("/bin/sh"), &self.directory.side))
     }
 
     /// A session keeps the rights that it began with, and can hold a lock that keeps them from changing.

@@ -94,7 +94,7 @@ do 0";
 /// The application chooses the names. Shown whole, they could forge lines of the answer, or add to what the operator is told to run.
 const UNSAFE_SETTING: &str = r"
 select advice from (
-  select concat('the account ', quote(regexp_replace(user, '[^0-9A-Za-z_.@%:/-]', '?')), '@', quote(regexp_replace(host, '[^0-9A-Za-z_.@%:/-]', '?')),
+  select concat('no-password:the account ', quote(regexp_replace(user, '[^0-9A-Za-z_.@%:/-]', '?')), '@', quote(regexp_replace(host, '[^0-9A-Za-z_.@%:/-]', '?')),
       ' has no password, and the other servers will connect from 127.0.0.1') as advice
     from mysql.user where plugin in ('', 'mysql_native_password') and authentication_string = '' and is_role = 'N' and user <> 'mariadb.sys'
       and ('localhost' like host or '127.0.0.1' like host)

@@ -58,9 +58,8 @@ impl Postgres {
 
     /// It takes no lock, because a promotion must not wait for it.
     pub(in crate::features::database) fn expiry(&self) -> (&Path, Command) {
-        let (mut command, [_, side]) = (self.command("/bin/sh"), self.directory.inner_paths());
-        command.args(["-ec", previous::EXPIRE]).env("SIDE", side);
-        (&self.directory.side, command)
+        let [_, side] = self.directory.inner_paths();
+        (&self.directory.side, previous::expiry(self.command("/bin/sh"), side))
     }
 
     pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {

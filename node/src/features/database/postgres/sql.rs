@@ -44,7 +44,7 @@ const UNSAFE_SETTING: &str = "
 select advice from (values
   (exists (select from pg_hba_file_rules where type like 'host%' and auth_method in ('trust', 'ident') and
     case when netmask ~ '^[0-9.]+$' then inet '127.0.0.1' & netmask::inet = address::inet & netmask::inet else netmask is null end),
-    'pg_hba.conf trusts 127.0.0.1, where the other servers will connect from; use scram-sha-256'),
+    'no-password:pg_hba.conf trusts 127.0.0.1, where the other servers will connect from; use scram-sha-256'),
   (current_setting('fsync') = 'off', 'set fsync = on'),
   (current_setting('full_page_writes') = 'off', 'set full_page_writes = on'),
   (current_setting('hot_standby') = 'off', 'set hot_standby = on'),

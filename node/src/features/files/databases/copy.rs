@@ -266,7 +266,7 @@ impl LocalCopy {
         (version, fetched): (Version, Snapshot),
         origin: Origin,
     ) -> io::Result<()> {
-        let lock = (self.live != Live::Missing).then(|| self.database.lock(runtime)).transpose()?;
+        let lock = if self.live == Live::Missing { None } else { Some(self.database.lock(runtime)?) };
         let was_same = self.live == Live::Same;
         self.look(runtime)?;
         if was_same && self.live == Live::Changed {

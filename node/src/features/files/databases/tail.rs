@@ -127,13 +127,19 @@ impl Seen {
         let (old, new) = before.index.zip(self.index).filter(|_| self.inode == before.inode)?;
         let ([first_salt, _], [copied, begun]) = (old.end.salts, old.copied);
         if old.end.salts == new.end.salts {
-            // Otherwise something else than SQLite has written to the file.
-            (self.file == before.file || old.copied != new.copied || copied != begun).then_some(())?;
+            let had_checkpoint = old.copied != new.copied || copied != begun;
+            if self.file != before.file && !had_checkpoint {
+                // Something else than SQLite has written to the file.
+                return None;
+            }
             self.read_to_end(&mut commits, log, Some(old))?;
             return Some(commits.patch);
         }
         // The log has begun again. The rest of the last one is still there, behind the new frames.
-        new.end.salts.starts_with(&[first_salt.wrapping_add(1)]).then_some(())?;
+        let is_next_log = new.end.salts.starts_with(&[first_salt.wrapping_add(1)]);
+        if !is_next_log {
+            return None;
+        }
         let log = log?;
         commits.read(log, old.end, u32::MAX).filter(|end| end.is_untouched(log))?;
         self.read_to_end(&mut commits, Some(log), None)?;
@@ -146,9 +152,12 @@ impl Seen {
     fn read_to_end(&self, commits: &mut Commits, log: Option<&File>, from: Option<Index>) -> Option<()> {
         let from = from.map(|index| index.end).filter(|place| place.frames > 0);
         let Some(end) = self.index.map(|index| index.end).filter(|end| end.frames > 0) else {
-            return from.is_none().then_some(());
+            // An empty log follows only an empty one.
+            return if from.is_none() { Some(()) } else { None };
         };
         let log = log?;
-        (commits.read(log, from.or_else(|| end.start(log))?, end.frames)? == end).then_some(())
+        let start = from.or_else(|| end.start(log))?;
+        let reached = commits.read(log, start, end.frames)?;
+        if reached == end { Some(()) } else { None }
     }
 }
