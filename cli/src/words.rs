@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn names_are_joined_with_commas_and_and() {
-        assert_eq!([list(&["a"]), list(&["a", "b"]), list(&["a", "b", "c"])], ["a", "a and b", "a, b and c"]);
+        insta::assert_snapshot!([list(&["a"]), list(&["a", "b"]), list(&["a", "b", "c"])].join("; "), @"a; a and b; a, b and c");
         assert_eq!(list::<&str>(&[]), "");
     }
 

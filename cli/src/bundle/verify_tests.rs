@@ -87,7 +87,7 @@ fn both_verifiers_accept_an_exported_bundle() {
     let verdict = verify(&text(&bundle), Some(&fixture.genesis)).unwrap();
     assert_eq!((verdict.subject.as_str(), verdict.needed, verdict.missing), ("b", 2, 0));
     assert_eq!(verdict.witnesses.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["a", "w"]);
-    assert!(verdict.reports[0].contains("4000 in total, 21 left the host"), "{:?}", verdict.reports);
+    insta::assert_snapshot!(verdict.reports[0], @"report 4.77: ; peak 1030 SYNs/s, 4000 in total, 21 left the host");
     assert_eq!((verdict.unanchored.len(), verdict.cluster), (0, fixture.state.cluster.to_string()));
     let Authority::Peers(certificate) = &fixture.state.isolations[&NodeId(BAD)].by else {
         panic!("not isolated by peers")
@@ -155,32 +155,26 @@ fn no_flipped_byte_anywhere_makes_another_verdict() {
 
 #[test]
 fn too_few_mismatched_or_weak_accusations_are_rejected() {
-    assert!(refused(|bundle| drop(bundle.testimonies.pop())).contains("1 of the required 2"));
-    assert!(refused(|bundle| bundle.testimonies.clear()).contains("no accusation"));
-    assert!(refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()).contains("signed twice"));
-    assert!(refused(|bundle| bundle.subject = 3).contains("not ask to isolate the node"));
-    assert!(refused(|bundle| bundle.members[2].judges = false).contains("is not a voter"));
+    insta::assert_snapshot!(refused(|bundle| drop(bundle.testimonies.pop())), @"too few accusers: 1 of the required 2");
+    insta::assert_snapshot!(refused(|bundle| bundle.testimonies.clear()), @"the bundle contains no accusation");
+    insta::assert_snapshot!(refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()), @"a node signed twice, or accuses itself");
+    insta::assert_snapshot!(refused(|bundle| bundle.subject = 3), @"the accusations do not ask to isolate the node that the bundle names");
+    insta::assert_snapshot!(refused(|bundle| bundle.members[2].judges = false), @"node #3 is not a voter, or signed with a different key");
     let with = |change: fn(&mut Accusation)| verify(&text(&bundle(change)), None).unwrap_err();
-    assert!(
-        with(|t| if t.by.0 == 3 {
+    insta::assert_snapshot!(with(|t| if t.by.0 == 3 {
             t.unix_ms += 60_001
-        })
-        .contains("more than a minute")
-    );
-    assert!(
-        with(|t| if t.by.0 == 3 {
+        }), @"the accusations are more than a minute apart");
+    insta::assert_snapshot!(with(|t| if t.by.0 == 3 {
             t.electorate = 8
-        })
-        .contains("differ in node, key, electorate")
-    );
-    assert!(with(|t| t.sanction = Sanction::Demote).contains("do not ask to isolate"));
-    assert!(with(|t| t.grounds = vec![Found::AtHome, Found::Silence]).contains("not sufficient"));
-    assert!(with(|t| t.grounds = vec![Found::Probed(Probe::Ports); 2]).contains("not sufficient"));
+        }), @"the accusations differ in node, key, electorate or sanction");
+    insta::assert_snapshot!(with(|t| t.sanction = Sanction::Demote), @"the accusations do not ask to isolate the node that the bundle names");
+    insta::assert_snapshot!(with(|t| t.grounds = vec![Found::AtHome, Found::Silence]), @"the evidence of node #1 is not sufficient for isolation");
+    insta::assert_snapshot!(with(|t| t.grounds = vec![Found::Probed(Probe::Ports); 2]), @"the evidence of node #1 is not sufficient for isolation");
     let seen = |t: &mut Accusation| {
         let probes = [Probe::HostKey, Probe::Content, Probe::Certificate].map(Found::Probed);
         t.grounds = [&probes[..], &[Found::Silence]].concat();
     };
-    assert!(with(seen).contains("not sufficient"));
+    insta::assert_snapshot!(with(seen), @"the evidence of node #1 is not sufficient for isolation");
 }
 
 #[test]
@@ -223,7 +217,7 @@ fn added_voters_raise_the_quorum_and_omitted_voters_are_reported() {
         key: key(id).public().to_string(),
         judges: true,
     };
-    assert!(refused(|bundle| bundle.members.push(extra(9))).contains("2 of the required 3"));
+    insta::assert_snapshot!(refused(|bundle| bundle.members.push(extra(9))), @"too few accusers: 2 of the required 3");
     // The genesis reveals a voter that was omitted from the roster.
     let mut bundle = bundle(|_| ());
     bundle.members.retain(|member| member.id != 3);
@@ -244,25 +238,24 @@ fn a_missing_self_report_is_counted_and_an_uncited_one_is_rejected() {
     let calm = Report { traffic: TrafficSeen::default(), ..report() };
     other.self_report = key(BAD).sign(other.state.cluster, &calm).unwrap();
     let calm = Bundle::of(&other.state, &other.genesis, NodeId(BAD), &[other.self_report]).unwrap();
-    assert!(verify(&text(&calm), None).unwrap_err().contains("not cited by any accusation"));
+    insta::assert_snapshot!(verify(&text(&calm), None).unwrap_err(), @"a report is not cited by any accusation");
 }
 
 #[test]
 fn other_meshes_versions_sizes_and_shapes_are_refused() {
     let good = bundle(|_| ());
     let own = codec::encode(&Genesis { nonce: [9; 16], ..genesis() }, 1 << 20).unwrap();
-    assert!(verify(&text(&good), Some(&own)).unwrap_err().contains("another mesh"));
-    assert!(refused(|bundle| bundle.stead_evidence = 2).contains("version 2"));
-    assert!(
-        verify(&vec![b' '; BYTES_MAX + 1], None).unwrap_err().contains("too large for an evidence bundle")
-    );
+    insta::assert_snapshot!(verify(&text(&good), Some(&own)).unwrap_err(), @"the bundle is from another mesh: its genesis differs from yours");
+    insta::assert_snapshot!(refused(|bundle| bundle.stead_evidence = 2), @"the bundle has version 2, but this release reads version 1: use the release that exported it");
+    insta::assert_snapshot!(verify(&vec![b' '; BYTES_MAX + 1], None).unwrap_err(), @"the file is too large for an evidence bundle: 4194305 bytes; the limit is 4194304");
     let whole = text(&good);
     for length in (0..whole.len()).step_by(37) {
-        assert!(verify(&whole[..length], None).unwrap_err().contains("not an evidence bundle"), "{length}");
+        let why = verify(&whole[..length], None).unwrap_err();
+        insta::allow_duplicates! { insta::assert_snapshot!(why.split(':').next().unwrap(), @"the file is not an evidence bundle") }
     }
     let mut more: Value = serde_json::from_slice(&whole).unwrap();
     more["note"] = "trust me".into();
-    assert!(verify(&serde_json::to_vec(&more).unwrap(), None).unwrap_err().contains("unknown field"));
+    insta::assert_snapshot!(verify(&serde_json::to_vec(&more).unwrap(), None).unwrap_err(), @"the file is not an evidence bundle: unknown field `note`, expected one of `stead_evidence`, `genesis`, `subject`, `members`, `testimonies`, `reports` at line 1 column 1223");
 }
 
 /// Verifies a bundle whose accusers cite these two reports as an equivocation.
@@ -279,9 +272,9 @@ fn contradicting(one: &Report, other: &Report) -> Result<Vec<String>, String> {
 fn equivocation_requires_two_reports_that_cannot_share_a_chain() {
     let one = Report { sequence: 40, ..report() };
     let twice = contradicting(&one, &Report { unix_ms: one.unix_ms + 1, ..one.clone() }).unwrap();
-    assert_eq!(twice, [format!("two different versions of report {}.40", one.incarnation)]);
+    insta::assert_snapshot!(twice.join("\n"), @"two different versions of report 4.40");
     let next = Report { sequence: 41, previous: [7; 32], ..one.clone() };
-    assert!(contradicting(&next, &one).unwrap()[0].ends_with(".41 with a different predecessor"));
+    insta::assert_snapshot!(contradicting(&next, &one).unwrap()[0], @"report 4.40, and report 4.41 with a different predecessor");
 
     let previous = link(&key(BAD).sign(genesis().cluster().unwrap(), &one).unwrap());
     let honest = Report { sequence: 41, previous, ..one.clone() };
@@ -292,6 +285,6 @@ fn equivocation_requires_two_reports_that_cannot_share_a_chain() {
         one.clone(),
     ] {
         let why = contradicting(&one, &other).unwrap_err();
-        assert!(why.contains("do not contradict"), "{why}");
+        insta::allow_duplicates! { insta::assert_snapshot!(why, @"two reports cited as equivocation do not contradict each other") }
     }
 }

@@ -104,6 +104,6 @@ mod tests {
 
     #[test]
     fn cases_when_there_are_none() {
-        assert_eq!(rendered(&sample::healthy()), "No server is accused or isolated.\n");
+        insta::assert_snapshot!(rendered(&sample::healthy()), @"No server is accused or isolated.");
     }
 }

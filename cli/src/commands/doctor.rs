@@ -243,18 +243,8 @@ mod tests {
             diagnose(&Agreement::of(&answers), &Evidence::default(), None).unwrap().todo
         };
         assert_eq!(todo(None, &[]), [""; 0]);
-        assert_eq!(
-            todo(Some("nft is missing"), &[]),
-            [
-                "The forwarder on a does not work: nft is missing. After a move, some visitors wait for DNS. The agent keeps trying."
-            ]
-        );
-        assert_eq!(
-            todo(None, &[NodeId(2)]),
-            [
-                "a cannot forward visitors to b. After a move, some visitors wait for DNS. Open UDP port 7833 between the servers."
-            ]
-        );
+        insta::assert_snapshot!(todo(Some("nft is missing"), &[]).join("\n"), @"The forwarder on a does not work: nft is missing. After a move, some visitors wait for DNS. The agent keeps trying.");
+        insta::assert_snapshot!(todo(None, &[NodeId(2)]).join("\n"), @"a cannot forward visitors to b. After a move, some visitors wait for DNS. Open UDP port 7833 between the servers.");
     }
 
     #[test]
@@ -275,11 +265,16 @@ mod tests {
             (view::mesh(&agreement), diagnose(&agreement, &Evidence::default(), None).unwrap());
 
         assert!(status.health == crate::json::Health::Degraded && !doctor.sound);
-        for words in ["dns.token is missing", "the firewall is off", "status 404"] {
-            for lines in [&status.advice, &doctor.todo] {
-                assert_eq!(lines.iter().filter(|line| line.contains(words)).count(), 1, "{words}: {lines:?}");
-            }
-        }
+        insta::assert_snapshot!(status.advice.join("\n"), @r"
+        On b, dns.token is missing.
+        The first deployment has not applied all of your site file, and the firewall is off. Run `stead deploy` again, or `stead apply` with that file.
+        Service web fails on b (status 404).
+        ");
+        insta::assert_snapshot!(doctor.todo.join("\n"), @r"
+        On b, dns.token is missing.
+        The first deployment has not applied all of your site file, and the firewall is off. Run `stead deploy` again, or `stead apply` with that file.
+        Service web fails on b (status 404).
+        ");
     }
 
     #[test]

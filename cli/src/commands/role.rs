@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(check(&sample::healthy(), 2), Ok(()));
         assert_eq!(check(&sample::silent(&[2]), 2), Ok(()), "the lost node itself can be removed");
         let told = check(&sample::silent(&[2]), 1).unwrap_err().to_string();
-        assert!(told.contains("1 of the other 2 voters") && told.contains("Start b again"), "{told}");
+        insta::assert_snapshot!(told, @"without a, only 1 of the other 2 voters would answer, which is not a majority. Start b again, or remove it first");
     }
 
     #[test]
@@ -126,6 +126,6 @@ mod tests {
             sample::status(&mut answers, node).state.config.voters.remove(&NodeId(3));
         }
         assert_eq!(check(&answers, 3), Ok(()));
-        assert!(check(&answers, 1).unwrap_err().to_string().contains("only voter"));
+        insta::assert_snapshot!(check(&answers, 1).unwrap_err().to_string(), @"a is the only voter, and the mesh needs one: add another server first (`stead deploy --add`)");
     }
 }

@@ -89,8 +89,9 @@ mod tests {
             let voters = &mut sample::status(&mut answers, node).state.config.voters;
             voters.retain(|voter| voter.0 != 2);
         }
-        let text = shown(&answers);
-        assert!(text.starts_with("mesh degraded") && text.contains("- b has no vote yet"), "{text}");
+        let mesh = view::mesh(&Agreement::of(&answers));
+        assert_eq!(mesh.health, crate::json::Health::Degraded);
+        insta::assert_snapshot!(mesh.advice.join("\n"), @"b has no vote yet, so the site may not survive the loss of a server. It votes once it has been up to date for `promote_after`, which is 30 s by default.");
     }
 
     #[test]
@@ -147,11 +148,7 @@ mod tests {
     fn a_voter_that_cannot_vote_yet_is_a_problem() {
         let mut answers = sample::healthy();
         sample::status(&mut answers, 2).votes_in_ms = 3_200;
-        let text = shown(&answers);
-        assert!(
-            text.contains("voter, no vote now") && text.contains("b has just started, and votes in 4 s"),
-            "{text}"
-        );
+        insta::assert_snapshot!(shown(&answers));
         assert_eq!(view::mesh(&Agreement::of(&answers)).health, crate::json::Health::Degraded);
     }
 
@@ -163,12 +160,7 @@ mod tests {
             let absence = Absence { index: 100, by: sample::name("ann"), until_unix_ms, rebuilds: 2 };
             sample::status(&mut answers, node).state.absence = Some(absence);
         }
-        assert_eq!(
-            shown(&answers).lines().nth(1),
-            Some(
-                "ann is away until 2027-02-05 08:00:00Z; run `stead away --end` before you work on a server"
-            )
-        );
+        insta::assert_snapshot!(shown(&answers).lines().nth(1).unwrap(), @"ann is away until 2027-02-05 08:00:00Z; run `stead away --end` before you work on a server");
         let json = view::mesh(&Agreement::of(&answers)).to_json();
         assert_eq!(json["absence"], json!({"by": "ann", "until_unix_ms": until_unix_ms, "rebuilds": 2}));
         assert_eq!(json["health"], "ok");

@@ -255,11 +255,7 @@ mod tests {
     fn an_election_timeout_below_three_heartbeats_is_rejected() {
         let error =
             read("name='a'\nuplink='eth0'\nheartbeat='200ms'\nelection_timeout='500ms'\n").unwrap_err();
-        assert_eq!(
-            error,
-            "agent.toml:4: election_timeout: 500 ms is too short; it must cover at least 3 heartbeats of \
-             200 ms"
-        );
+        insta::assert_snapshot!(error, @"agent.toml:4: election_timeout: 500 ms is too short; it must cover at least 3 heartbeats of 200 ms");
     }
 
     #[test]
@@ -279,11 +275,7 @@ mod tests {
             assert_eq!(with(inside).unwrap().metrics, inside.parse().ok());
         }
         for outside in ["0.0.0.0:7833", "10.0.0.1:7833", "[::]:7833", "[::ffff:10.0.0.1]:7833"] {
-            let error = with(outside).unwrap_err();
-            assert!(
-                error.starts_with(&format!("agent.toml:4: metrics.listen: {outside} can be reached")),
-                "{error}"
-            );
+            insta::allow_duplicates! { insta::assert_snapshot!(with(outside).unwrap_err().replace(outside, "ADDRESS"), @r#"agent.toml:4: metrics.listen: ADDRESS can be reached from outside and would expose this server's state; write "127.0.0.1:7833" and forward the metrics with a local collector, or run `stead metrics` on another machine"#) }
         }
         assert_eq!(read("name='a'\nuplink='eth0'\n").unwrap().metrics, None);
     }
@@ -292,13 +284,13 @@ mod tests {
     fn traces_require_an_http_url() {
         let with = |url: &str| read(&format!("name='a'\nuplink='eth0'\n[traces]\notlp='{url}'\n"));
         assert_eq!(with("http://127.0.0.1:4318/").unwrap().traces.as_deref(), Some("http://127.0.0.1:4318"));
-        for wrong in ["127.0.0.1:4318", "grpc://127.0.0.1:4317", "http://", "https://a b"] {
-            let error = with(wrong).unwrap_err();
-            assert!(
-                error.starts_with("agent.toml:4: traces.otlp: ") && error.contains("write for"),
-                "{error}"
-            );
-        }
+        let wrong = ["127.0.0.1:4318", "grpc://127.0.0.1:4317", "http://", "https://a b"];
+        insta::assert_snapshot!(wrong.map(|url| with(url).unwrap_err()).join("\n"), @r#"
+        agent.toml:4: traces.otlp: "127.0.0.1:4318" is not an OTLP/HTTP collector URL; write for example "http://127.0.0.1:4318"
+        agent.toml:4: traces.otlp: "grpc://127.0.0.1:4317" is not an OTLP/HTTP collector URL; write for example "http://127.0.0.1:4318"
+        agent.toml:4: traces.otlp: "http:" is not an OTLP/HTTP collector URL; write for example "http://127.0.0.1:4318"
+        agent.toml:4: traces.otlp: "https://a b" is not an OTLP/HTTP collector URL; write for example "http://127.0.0.1:4318"
+        "#);
         assert_eq!(read("name='a'\nuplink='eth0'\n").unwrap().traces, None);
     }
 }

@@ -354,10 +354,7 @@ mod tests {
         fs::write(&blog, "").unwrap();
         let mut places = SearchPaths { config_home: Some(directory.path().into()), ..SearchPaths::default() };
         places.here = below("empty");
-        assert_eq!(
-            places.find().unwrap_err(),
-            "no mesh selected; choose one with --context NAME: blog, shop"
-        );
+        insta::assert_snapshot!(places.find().unwrap_err(), @"no mesh selected; choose one with --context NAME: blog, shop");
         for (name, file) in [("shop", shop), ("blog", blog), ("empty", "empty".into())] {
             places.named = Some(name.into());
             assert_eq!(places.find(), Ok(Found::Context(file)));

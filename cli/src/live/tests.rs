@@ -121,7 +121,7 @@ fn the_help_can_be_read_to_its_end_and_no_further() {
         live.press(Key::Move(Step::Down), small, NOW_UNIX_MS);
     }
     let end = shown_at(&live, 40, 10);
-    assert!(end.contains("marks a flood."), "{end}");
+    insta::assert_snapshot!(end);
     live.press(Key::Move(Step::Up), small, NOW_UNIX_MS);
     assert_ne!(shown_at(&live, 40, 10), end);
 }

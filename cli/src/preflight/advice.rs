@@ -109,14 +109,12 @@ mod tests {
     #[test]
     fn the_driver_that_fits_the_providers_is_proposed() {
         assert_eq!(advice(VIP, ["QEMU", ""]), "");
-        assert!(
-            advice(VIP, ["Hetzner", "Hetzner"]).contains("floating-ip = { service = \"hetzner\", token_file")
-        );
-        assert!(advice("", ["Amazon EC2", "Amazon EC2"]).contains("service = \"aws\", region"));
+        insta::assert_snapshot!(advice(VIP, ["Hetzner", "Hetzner"]), @r#"endpoint www: a runs at Hetzner, which will probably not route 203.0.113.10 to it. Use floating-ip = { service = "hetzner", token_file = "/etc/stead/hetzner.token" }, or `dns`"#);
+        insta::assert_snapshot!(advice("", ["Amazon EC2", "Amazon EC2"]), @r#"to move a site between these servers, configure its endpoint with floating-ip = { service = "aws", region = "…", token_file = "/etc/stead/aws.token" }, or `dns`"#);
         let floating = format!("{VIP}floating-ip = {{ service = 'hetzner', token_file = '/t' }}");
         assert_eq!(advice(&floating, ["Hetzner", "Hetzner"]), "");
         let mixed = advice(&floating, ["Hetzner", "Vultr"]);
-        assert!(mixed.contains("b runs at Vultr") && mixed.contains("across providers"), "{mixed}");
+        insta::assert_snapshot!(mixed, @"endpoint www: b runs at Vultr, which will probably not route 203.0.113.10 to it. Use `dns`, which works across providers");
     }
 
     #[test]

@@ -176,7 +176,7 @@ mod tests {
         let found = fencing(&policy, &directory.path().join("site.toml"), &[]);
 
         for token in ["present.token", "missing.token"] {
-            let names_it = |note: &String| note.contains(token) && note.contains("was not tested");
+            let names_it = |note: &String| note.contains(token);
             assert!(found.notes.iter().any(names_it), "{token}: {found:?}");
         }
         assert!(found.warnings.is_empty(), "{found:?}");

@@ -50,7 +50,12 @@ fn the_markdown_of_a_report() {
 #[test]
 fn the_number_of_outages_is_given_as_a_lower_bound() {
     let summary = with_outages_in(&[41, 42, 50]).summary.join("\n");
-    assert!(summary.contains(" in at least 2 outages "), "{summary}");
+    insta::assert_snapshot!(summary, @r"
+    The site is up: www is served by a.
+    www was down for 1 s in at least 2 outages (0.032 % of 58 min); there is no data for the other 110 s.
+    There was 1 notable incident; it is still open.
+    No action is needed.
+    ");
 }
 
 #[test]

@@ -369,10 +369,10 @@ mod tests {
         assert_eq!(is_member(&state, &args("b"), Some(of_b)), Ok(true), "run again");
         assert_eq!(is_member(&state, &args("d"), None), Ok(false));
         let message = |found: Result<bool, Failure>| found.unwrap_err().to_string();
-        assert!(message(is_member(&state, &args("b"), Some(fresh))).contains("stead remove b"));
-        assert!(message(is_member(&state, &args("d"), Some(of_b))).contains("belongs to b"));
+        insta::assert_snapshot!(message(is_member(&state, &args("b"), Some(fresh))), @"there is already a server b (#2). To replace it, run `stead remove b`, then `stead admit b=10.0.0.9:7832 --out DIR`. To add a server, choose another name");
+        insta::assert_snapshot!(message(is_member(&state, &args("d"), Some(of_b))), @"this key belongs to b. Each server needs its own key: choose another --out DIR, or create a new key");
         state.former_keys.push(fresh);
-        assert!(message(is_member(&state, &args("d"), Some(fresh))).contains("refused permanently"));
+        insta::assert_snapshot!(message(is_member(&state, &args("d"), Some(fresh))), @"this key belonged to a removed server, and is refused permanently: choose another --out DIR, or create a new key");
     }
 
     #[test]
@@ -382,15 +382,15 @@ mod tests {
         let mut state = settled_state(&agreement).unwrap().clone();
         let (b, fresh) = (state.members[&NodeId(2)].clone(), PublicKey([9; 32]));
         let message = |found: Result<bool, Failure>| found.unwrap_err().to_string();
-        assert!(message(is_readmitted(&state, &args("b"), None)).contains("is not isolated"));
-        assert!(message(is_readmitted(&state, &args("d"), None)).contains("there is no server d"));
+        insta::assert_snapshot!(message(is_readmitted(&state, &args("b"), None)), @"b is not isolated: `stead nodes` shows its state. Nothing was changed.");
+        insta::assert_snapshot!(message(is_readmitted(&state, &args("d"), None)), @"there is no server d. To add a new server, use `stead admit`");
         let by =
             stead_proto::state::Authority::Operator { name: "ann".parse().unwrap(), reason: "coins".into() };
         let isolation = stead_proto::state::Isolation { index: 1, unix_ms: 0, by };
         state.isolations.insert(b.id, isolation);
-        assert!(message(is_readmitted(&state, &args("b"), None)).contains("still votes"));
+        insta::assert_snapshot!(message(is_readmitted(&state, &args("b"), None)), @"b still votes. The others take its vote within seconds: try again in a moment");
         state.config.voters.remove(&b.id);
-        assert!(message(is_readmitted(&state, &args("b"), Some(b.key))).contains("another --out"));
+        insta::assert_snapshot!(message(is_readmitted(&state, &args("b"), Some(b.key))), @"b was isolated under this key: choose another --out DIR, or create a new key");
         assert_eq!(is_readmitted(&state, &args("b"), None), Ok(false));
         let ordered = act(&state, &args("b"), fresh, Some(60_000)).unwrap();
         let Act::Readmit { old, member } = ordered else { panic!("{ordered:?}") };

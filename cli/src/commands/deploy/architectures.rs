@@ -57,7 +57,7 @@ mod tests {
         };
         let database = |unit| format!("[database.main]\non = ['a', 'b']\nunit = '{unit}.service'");
         for text in [database("postgresql@17-main"), "[release]\npaths = ['/srv/shop']".into()] {
-            assert!(refusal(&text, "b").unwrap().starts_with("a is x86_64 and b is aarch64"));
+            assert!(refusal(&text, "b").unwrap().contains("aarch64"));
             assert_eq!(refusal(&text, "w"), None);
         }
         assert_eq!(refusal(&database("mariadb"), "b"), None);

@@ -325,19 +325,16 @@ mod tests {
         let b = Agreement::of(&answers).state().unwrap().members[&NodeId(2)].clone();
         assert_eq!(arrival(&answers, "d", None, "--add"), Ok(Arrival::Added));
         assert_eq!(arrival(&answers, "b", Some(b.key), "--replace"), Ok(Arrival::Admitted(b.clone())));
-        assert!(arrival(&answers, "d", Some(b.key), "--add").unwrap_err().contains("already, as b"));
-        assert!(arrival(&answers, "b", None, "--replace").unwrap_err().contains("still answers"));
+        insta::assert_snapshot!(arrival(&answers, "d", Some(b.key), "--add").unwrap_err(), @"root@new is in the mesh already, as b. Nothing was changed.");
+        insta::assert_snapshot!(arrival(&answers, "b", None, "--replace").unwrap_err(), @"the old b still answers. Switch it off, or run `stead remove b`. Nothing was changed.");
 
         answers.remove(&b.id);
-        assert!(
-            arrival(&answers, "b", None, "--replace").unwrap_err().contains("still answers"),
-            "to its peers"
-        );
+        insta::assert_snapshot!(arrival(&answers, "b", None, "--replace").unwrap_err(), @"the old b still answers. Switch it off, or run `stead remove b`. Nothing was changed.");
 
         for node in [1, 3] {
             sample::status(&mut answers, node).peers.retain(|peer| peer.node != b.id);
         }
-        assert!(arrival(&answers, "b", None, "--add").unwrap_err().contains("use --replace"));
+        insta::assert_snapshot!(arrival(&answers, "b", None, "--add").unwrap_err(), @"the mesh has another b. If that is lost, use --replace. Nothing was changed.");
         assert_eq!(arrival(&answers, "b", None, "--replace"), Ok(Arrival::Replaces(b)));
     }
 

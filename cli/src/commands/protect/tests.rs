@@ -21,22 +21,36 @@ fn a_compose_project_becomes_a_valid_site_with_a_cold_standby() {
 #[test]
 fn what_stead_cannot_copy_is_named() {
     let volume = format!("{VOLUMES}/shop_uploads/_data");
-    for (lines, reason) in [
-        (format!("store|{volume}/index.bolt"), "index.bolt belongs to a store"),
-        (format!("place|{volume}|d|0|3|10|40|0"), "files of other users"),
-        (format!("place|{volume}|d|33|0|200001|40|0"), "more than 200000 files"),
-        ("layer|/shop-app-1|/app/public/photo.jpg".into(), "/app/public/photo.jpg outside its volumes"),
-        (format!("unused|{VOLUMES}/old/_data"), "no container uses"),
-        ("cron|/var/spool/cron/crontabs/root|1".into(), "if-holder"),
-        ("unit|mongod.service|0|mongod.service|mongod".into(), "cannot copy this store"),
-        ("unit|redis-server.service|0|redis-server.service|redis".into(), "--cache redis-server"),
-        ("place|/opt/tool|d|0|0|5|40|0\nfound|/opt/tool".into(), "nothing that runs names it"),
-        (format!("container|{}", container("other", None, "mongo")), "in no Compose project"),
-    ] {
+    let reason = |lines: String| {
         let (_, plan) = planned(&shop(), &lines);
-        let uncovered = Vec::from_iter(plan.uncovered().map(|place| format!("{:?}", place.fate)));
-        assert!(matches!(&uncovered[..], [only] if only.contains(reason)), "{lines}: {uncovered:?}");
-    }
+        let uncovered = Vec::from_iter(plan.uncovered().map(|place| &place.fate));
+        let [Fate::Uncovered(why)] = uncovered[..] else { panic!("{lines}: {uncovered:?}") };
+        why.clone()
+    };
+    let wrong = [
+        format!("store|{volume}/index.bolt"),
+        format!("place|{volume}|d|0|3|10|40|0"),
+        format!("place|{volume}|d|33|0|200001|40|0"),
+        "layer|/shop-app-1|/app/public/photo.jpg".into(),
+        format!("unused|{VOLUMES}/old/_data"),
+        "cron|/var/spool/cron/crontabs/root|1".into(),
+        "unit|mongod.service|0|mongod.service|mongod".into(),
+        "unit|redis-server.service|0|redis-server.service|redis".into(),
+        "place|/opt/tool|d|0|0|5|40|0\nfound|/opt/tool".into(),
+        format!("container|{}", container("other", None, "mongo")),
+    ];
+    insta::assert_snapshot!(wrong.map(reason).join("\n"), @r"
+    /var/lib/docker/volumes/shop_uploads/_data/index.bolt belongs to a store that stead does not know
+    it belongs to root and has files of other users, whose owner a copy would lose
+    it has more than 200000 files
+    it has written /app/public/photo.jpg outside its volumes. That is lost when `protect` makes the container anew
+    no container uses this volume
+    its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as `/usr/local/bin/stead if-holder -- sh -c '…'`, with the whole command inside the quotes. No &&, ;, | or > may stand outside
+    stead cannot copy this store
+    stead has not found its data. If the site can lose its data, add --cache redis-server
+    nothing that runs names it. If the site needs it, add it to [release] or [files]
+    it is in no Compose project
+    ");
 }
 
 #[test]
@@ -52,7 +66,7 @@ fn redis_follows_unless_it_is_a_cache_and_its_files_stay_out_of_the_release() {
     for site in [interim, site_of(&plan).site] {
         assert!(site.release.unwrap().ignore.contains("/srv/shop/redis") && site.files.len() == 1);
     }
-    assert!(plan_for(&survey, None, &["rediss".into()]).obstacles[0].contains("no service"));
+    insta::assert_snapshot!(plan_for(&survey, None, &["rediss".into()]).obstacles[0], @"--cache names rediss, which is no service of this server.");
     for facts in ["999|0|0|4|0", "999|1|1|4|0"] {
         assert_eq!(planned(&config, &format!("place|/srv/shop/redis|d|{facts}")).1.uncovered().count(), 1);
     }
@@ -82,11 +96,7 @@ fn a_container_is_not_made_anew_from_another_image_or_other_variables() {
     let mut config = shop();
     config["services"]["db"]["environment"] = json!({ "POSTGRES_PASSWORD": "" });
     for plan in [newer, planned(&config, "").1] {
-        assert!(
-            matches!(&plan.obstacles[..], [only] if only.starts_with("The container of db differs")),
-            "{:?}",
-            plan.obstacles
-        );
+        insta::allow_duplicates! { insta::assert_snapshot!(plan.obstacles.join("\n"), @"The container of db differs from its image or its Compose file. Run `docker compose up --detach` in /srv/shop, and check the site.") }
     }
 }
 
@@ -95,14 +105,18 @@ fn a_standby_must_be_empty_alike_and_large_enough() {
     let (first, _) = planned(&shop(), "");
     let obstacles = |lines: &str| plan_for(&first, Some(&survey(lines)), &[]).obstacles.concat();
     assert_eq!(obstacles("system|ubuntu 24.04|x86_64|20000000"), "", "containers bring their own system");
-    for (lines, reason) in [
-        ("system|debian 13|aarch64|20000000", "needs debian 13 on x86_64"),
-        ("system|debian 13|x86_64|2000000", "2.0 GB free"),
-        ("system|debian 13|x86_64|20000000\nlistener|tcp|0.0.0.0|80|nginx.service", "not empty"),
-        ("system|debian 13|x86_64|20000000\nunit|mariadb.service|0|mariadb.service|mariadbd", "not empty"),
-    ] {
-        assert!(obstacles(lines).contains(reason), "{lines}: {}", obstacles(lines));
-    }
+    let wrong = [
+        "system|debian 13|aarch64|20000000",
+        "system|debian 13|x86_64|2000000",
+        "system|debian 13|x86_64|20000000\nlistener|tcp|0.0.0.0|80|nginx.service",
+        "system|debian 13|x86_64|20000000\nunit|mariadb.service|0|mariadb.service|mariadbd",
+    ];
+    insta::assert_snapshot!(wrong.map(obstacles).join("\n"), @r"
+    The standby has debian 13 on aarch64, and the site needs debian 13 on x86_64.
+    The standby has 2.0 GB free. The data, its earlier states and its backups need 5.3 GB.
+    The standby is not empty: it has a server on port 80. Use a fresh server.
+    The standby is not empty: it has mariadb.service. Use a fresh server.
+    ");
 }
 
 #[test]

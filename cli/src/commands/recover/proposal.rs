@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn a_mesh_whose_majority_answers_is_not_recovered() {
         let told = check_is_needed(&sample::silent(&[2])).unwrap_err().to_string();
-        assert!(told.contains("2 of 3 voters answer") && told.contains("stead remove"), "{told}");
+        insta::assert_snapshot!(told, @"2 of 3 voters answer, which is a majority: no recovery is needed. `stead status` shows the health of the mesh, and `stead remove NODE` removes a lost server");
         assert_eq!(check_is_needed(&sample::silent(&[2, 3])), Ok(()));
         assert!(matches!(check_is_needed(&sample::silent(&[1, 2, 3])), Err(Failure::NoQuorum(_))));
     }
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!((recovery.heir, recovery.last, recovery.term), (NodeId(1), (5, 121), 6));
         assert_eq!((recovery.lost, recovery.digest), ([NodeId(2), NodeId(3)].into(), [2; 32]));
         assert_eq!((shown.kept_unconfirmed, shown.survivors[0].committed), (1, 120));
-        assert!(shown.risks[0].contains("b reported 3 log entries"), "{:?}", shown.risks);
-        assert!(shown.risks[1].contains("in the last 43 s"), "{:?}", shown.risks);
+        insta::assert_snapshot!(shown.risks[0], @"b reported 3 log entries that no remaining server has: those changes are lost");
+        insta::assert_snapshot!(shown.risks[1], @"if b and w kept running, any changes made there in the last 43 s are lost");
     }
 }

@@ -178,10 +178,6 @@ mod tests {
         let agreement = Agreement::of(&answers);
         let state = agreement.state().unwrap();
         let text = question(state, &state.members[&NodeId(2)]);
-        assert!(
-            text.contains("2 voters stay, so the mesh cannot tolerate another failure")
-                && text.contains("new key"),
-            "{text}"
-        );
+        insta::assert_snapshot!(text, @"b (#2, a voter) will be removed permanently, and 2 voters stay, so the mesh cannot tolerate another failure. The server can return only with a new key.");
     }
 }

@@ -124,21 +124,14 @@ mod tests {
         let (former, unknown) = (PublicKey([77; 32]), PublicKey([78; 32]));
         state.former_keys.push(former);
         let gone: Name = "gone".parse().unwrap();
-        for (node, member, key, refusal) in [
-            (&b.name, Some(b), Some(b.key), None),
-            (&b.name, Some(b), None, None),
-            (&b.name, Some(b), Some(a.key), Some("is a, which belongs")),
-            (&b.name, Some(b), Some(former), Some("another key")),
-            (&gone, None, Some(former), None),
-            (&gone, None, None, None),
-            (&gone, None, Some(b.key), Some("is b, which belongs")),
-            (&gone, None, Some(unknown), Some("never belonged")),
-        ] {
-            let told = check(&state, node, member, key, "root@x").err().map(|failure| failure.to_string());
-            match refusal {
-                None => assert_eq!(told, None, "{node}"),
-                Some(words) => assert!(told.clone().is_some_and(|told| told.contains(words)), "{told:?}"),
-            }
-        }
+        let check = |node, member, key| check(&state, node, member, key, "root@x");
+        assert_eq!(check(&b.name, Some(b), Some(b.key)), Ok(()));
+        assert_eq!(check(&b.name, Some(b), None), Ok(()));
+        assert_eq!(check(&gone, None, Some(former)), Ok(()));
+        assert_eq!(check(&gone, None, None), Ok(()));
+        insta::assert_snapshot!(check(&b.name, Some(b), Some(a.key)).unwrap_err(), @"root@x is a, which belongs to the mesh. Nothing was changed.");
+        insta::assert_snapshot!(check(&b.name, Some(b), Some(former)).unwrap_err(), @"root@x is not b: it has another key. Nothing was changed.");
+        insta::assert_snapshot!(check(&gone, None, Some(b.key)).unwrap_err(), @"root@x is b, which belongs to the mesh. Nothing was changed.");
+        insta::assert_snapshot!(check(&gone, None, Some(unknown)).unwrap_err(), @"root@x has a key that never belonged to this mesh. Nothing was changed.");
     }
 }

@@ -123,12 +123,7 @@ mod tests {
             callers: ["/etc/cron.d/dump".into()].into(),
             of_certbot: ["/etc/stead/certificates/www".into()].into(),
         };
-        let (own, bare) = (steps(&dependents, true), steps(&Dependents::default(), false));
-        for words in ["out of /etc/cron.d/dump on a", "certbot renew --dry-run"] {
-            assert!(own.contains(words) && !bare.contains(words), "{words}");
-        }
-        for words in ["Set up a firewall", "no longer renews"] {
-            assert!(bare.contains(words) && !own.contains(words), "{words}");
-        }
+        insta::assert_snapshot!("with_dependents", steps(&dependents, true));
+        insta::assert_snapshot!("without_dependents", steps(&Dependents::default(), false));
     }
 }

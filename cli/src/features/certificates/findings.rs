@@ -4,7 +4,6 @@ use crate::findings::{Facts, PlannedAbsence};
 use crate::json::Severity::{Fault, Risk};
 use crate::json::{Finding, FindingKind as Kind};
 use crate::words::list;
-use stead_proto::features::absence::forecast::ServedCertificate;
 use stead_proto::features::certificates::spec::covers;
 use stead_proto::id::NodeId;
 
@@ -27,7 +26,9 @@ fn not_renewed(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
     let (mut expiring, mut found) = (Vec::new(), Vec::new());
     for (node, forecast) in &absence.forecasts {
         for served in &forecast.certificates {
-            if absence.is_too_soon(served.expires_unix_ms) && !is_steads_own(facts, *node, served) {
+            if absence.is_too_soon(served.expires_unix_ms)
+                && !is_steads_own(facts, *node, &served.host, served.expires_unix_ms)
+            {
                 expiring.push((*node, (&served.host, served.expires_unix_ms)));
             }
         }
@@ -45,12 +46,12 @@ fn not_renewed(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
 }
 
 /// The application may present another one than stead has ordered.
-fn is_steads_own(facts: &Facts<'_>, node: NodeId, served: &ServedCertificate) -> bool {
+fn is_steads_own(facts: &Facts<'_>, node: NodeId, host: &str, expires_unix_ms: u64) -> bool {
     let Some(status) = facts.agreement.status_of(node) else { return false };
     status.own.certificates.iter().any(|seen| {
         let Some(spec) = facts.state.site.certificates.get(&seen.name) else { return false };
-        seen.expires_unix_s == Some(served.expires_unix_ms / 1_000)
-            && spec.names.iter().any(|name| covers(name, &served.host))
+        seen.expires_unix_s == Some(expires_unix_ms / 1_000)
+            && spec.names.iter().any(|name| covers(name, host))
     })
 }
 

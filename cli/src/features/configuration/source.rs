@@ -118,20 +118,19 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let (origin, nginx) = (Origin { directory: "nginx".into(), git: None }, base.path().join("nginx"));
         fs::create_dir_all(nginx.join("sites")).unwrap();
-        assert!(names(&origin, base.path()).unwrap_err().contains("no files"));
+        let refusal = || names(&origin, base.path()).unwrap_err().replace(base.path().to_str().unwrap(), "");
+        insta::assert_snapshot!(refusal(), @"the directory has no files");
         for name in ["sites/www", "sites/www~", ".gitignore"] {
             fs::write(nginx.join(name), "").unwrap();
         }
         assert_eq!(names(&origin, base.path()).unwrap(), ["sites/www"]);
-        for (text, why) in
-            [("-----BEGIN PRIVATE KEY-----".into(), "private key"), ("x".repeat(70_000), "limit")]
-        {
-            fs::write(nginx.join("extra"), text).unwrap();
-            assert!(names(&origin, base.path()).unwrap_err().contains(why));
-        }
+        fs::write(nginx.join("extra"), "-----BEGIN PRIVATE KEY-----").unwrap();
+        insta::assert_snapshot!(refusal(), @"extra has a private key, which every server and operator could read; move it away");
+        fs::write(nginx.join("extra"), "x".repeat(70_000)).unwrap();
+        insta::assert_snapshot!(refusal(), @"the limit is 128 files and 65536 bytes");
         fs::remove_file(nginx.join("extra")).unwrap();
         std::os::unix::fs::symlink("/etc/passwd", nginx.join("extra")).unwrap();
-        assert!(names(&origin, base.path()).unwrap_err().contains("link"));
+        insta::assert_snapshot!(refusal(), @"extra is a link or a special file; put a copy there");
     }
 
     #[needs("git")]
@@ -151,7 +150,7 @@ mod tests {
             )
         };
         assert_eq!(of("nginx", "HEAD").unwrap(), ["committed"]);
-        assert!(of("..", "HEAD").unwrap_err().contains("no directory"));
+        insta::assert_snapshot!(of("..", "HEAD").unwrap_err(), @r#"the repository has no directory "..""#);
         assert!(of("nginx", "missing").unwrap_err().starts_with("git: "));
     }
 }

@@ -124,11 +124,8 @@ mod tests {
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
         let problem = |text: &str| SiteFile::parse("site.toml", text).unwrap_err()[0].to_string();
         let everywhere = text.replace("run = 'holder'\nunit = 'redis.service'", "check = { tcp = 6379 }");
-        assert!(problem(&everywhere).contains("only on the holder"));
-        assert!(
-            problem(&format!("{text}[files.all]\non = ['a', 'b']\npath = '/srv'"))
-                .contains("covers this path")
-        );
+        insta::assert_snapshot!(problem(&everywhere), @r#"site.toml:9: files.queue.service: is no service with run = "holder"; Redis must run only on the holder"#);
+        insta::assert_snapshot!(problem(&format!("{text}[files.all]\non = ['a', 'b']\npath = '/srv'")), @"site.toml:9: files.queue.redis: [files.all] covers this path; remove one of them");
     }
 
     #[test]

@@ -108,9 +108,9 @@ mod tests {
             (releases(&state, from, &comparisons, &[].into()).approved, finding)
         };
         let stored = (from, Ending::Stored(Blob { digest: [7; 32], bytes: 7 }));
-        let text =
-            "The last sync has not stored the approved release on b, so a rebuilt server may find no copy.";
-        assert_eq!(after([stored.clone()].into()), (false, Some(text.into())));
+        let (is_approved, text) = after([stored.clone()].into());
+        assert!(!is_approved);
+        insta::assert_snapshot!(text.unwrap(), @"The last sync has not stored the approved release on b, so a rebuilt server may find no copy.");
         assert_eq!(after([stored, (other, Ending::Same)].into()), (true, None));
     }
 }

@@ -174,19 +174,16 @@ mod tests {
     fn an_invalid_rate_causes_no_follow_up_errors() {
         for text in ["", "10", "10/m", "/s", "-1/s", "10/s burst", "1.5/s", "10/s 20", "é/s"] {
             let reported = problems(&format!("limit = {text:?}\nceiling = \"5/s\""));
-            let expected = format!(
-                "site.toml:2: guard.limit: {text:?} is not a valid rate; write for example \
-                     {RATE_EXAMPLE}"
-            );
-            assert_eq!(reported, [expected], "{text}");
+            let reported = reported.join("\n").replacen(&format!("{text:?}"), "VALUE", 1);
+            insta::allow_duplicates! { insta::assert_snapshot!(reported, @r#"site.toml:2: guard.limit: VALUE is not a valid rate; write for example "10/s", or "10/s burst 20""#) }
         }
-        for text in ["0/s", "5/s burst 0", "100001/s", "99999999999999999999999/s"] {
-            let reported = problems(&format!("limit = {text:?}"));
-            assert!(
-                reported.len() == 1 && reported[0].contains("is out of range; write a rate"),
-                "{reported:?}"
-            );
-        }
+        let wrong = ["0/s", "5/s burst 0", "100001/s", "99999999999999999999999/s"];
+        insta::assert_snapshot!(wrong.map(|text| problems(&format!("limit = {text:?}")).join("\n")).join("\n"), @r#"
+        site.toml:2: guard.limit: "0/s" is out of range; write a rate and a burst from 1 to 100000
+        site.toml:2: guard.limit: "5/s burst 0" is out of range; write a rate and a burst from 1 to 100000
+        site.toml:2: guard.limit: "100001/s" is out of range; write a rate and a burst from 1 to 100000
+        site.toml:2: guard.limit: "99999999999999999999999/s" is out of range; write a rate and a burst from 1 to 100000
+        "#);
     }
 
     #[test]
@@ -207,19 +204,24 @@ mod tests {
             assert_eq!(read(text), text);
         }
         assert_eq!((&*read("192.0.2.1/32"), &*read("2001:db8::1/128")), ("192.0.2.1", "2001:db8::1"));
-        for (text, hint) in [
-            ("192.0.2.1/24", "write \"192.0.2.0/24\" for the network, or \"192.0.2.1\""),
-            ("2001:db8::1/32", "write \"2001:db8::/32\" for the network, or \"2001:db8::1\""),
-            ("192.0.2.0/33", "write a prefix from /1 to /32"),
-            ("0.0.0.0/0", "write a prefix from /1 to /32"),
-            ("::/129", "write a prefix from /1 to /128"),
-            ("192.0.2.0/", "not an IP address or prefix"),
-            ("example.org", "not an IP address or prefix"),
-        ] {
-            let reported = problems(&format!("friends = [{text:?}]"));
-            assert!(reported.len() == 1 && reported[0].contains(hint), "{reported:?}");
-            assert!(reported[0].starts_with("site.toml:2: guard.friends[0]: "), "{reported:?}");
-        }
+        let wrong = [
+            "192.0.2.1/24",
+            "2001:db8::1/32",
+            "192.0.2.0/33",
+            "0.0.0.0/0",
+            "::/129",
+            "192.0.2.0/",
+            "example.org",
+        ];
+        insta::assert_snapshot!(wrong.map(|text| problems(&format!("friends = [{text:?}]")).join("\n")).join("\n"), @r#"
+        site.toml:2: guard.friends[0]: "192.0.2.1/24" has host bits set; write "192.0.2.0/24" for the network, or "192.0.2.1" for the host
+        site.toml:2: guard.friends[0]: "2001:db8::1/32" has host bits set; write "2001:db8::/32" for the network, or "2001:db8::1" for the host
+        site.toml:2: guard.friends[0]: "192.0.2.0/33" is out of range; write a prefix from /1 to /32
+        site.toml:2: guard.friends[0]: "0.0.0.0/0" is out of range; write a prefix from /1 to /32
+        site.toml:2: guard.friends[0]: "::/129" is out of range; write a prefix from /1 to /128
+        site.toml:2: guard.friends[0]: "192.0.2.0/" is not an IP address or prefix; write for example "203.0.113.7"
+        site.toml:2: guard.friends[0]: "example.org" is not an IP address or prefix; write for example "203.0.113.7"
+        "#);
     }
 
     #[test]

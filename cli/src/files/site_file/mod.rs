@@ -358,22 +358,26 @@ mod tests {
             let spec = site.endpoints.values().next().unwrap();
             assert_eq!(spec.host.as_deref(), Some(host.trim_end_matches('.')), "{dns}");
         }
-        for (host, dns, wanted) in [
-            ("www.example.org", "service = 'godaddy'", "lexicon:SERVICE"),
-            ("www.example.org", "service = 'lexicon:../gandi'", "unknown DNS service"),
-            ("www.example.org", "service = 'rfc2136'", "server"),
-            (
-                "www.example.org",
-                "service = 'lexicon:ovh', server = 'https://api.example.net'",
-                "remove this key",
-            ),
-            ("www.example.org", "service = 'cloudflare', server = 'http://api.example.net'", "clear text"),
-            ("www..example.org", "service = 'cloudflare'", "two dots"),
-            ("www.münchen.example", "service = 'cloudflare'", "xn--"),
-        ] {
-            let reported = problems(&site(host, dns));
-            assert!(reported.contains(wanted), "{host}, {dns}: {reported}");
-        }
+        let wrong = [
+            ("www.example.org", "service = 'godaddy'"),
+            ("www.example.org", "service = 'lexicon:../gandi'"),
+            ("www.example.org", "service = 'rfc2136'"),
+            ("www.example.org", "service = 'lexicon:ovh', server = 'https://api.example.net'"),
+            ("www.example.org", "service = 'cloudflare', server = 'http://api.example.net'"),
+            ("www..example.org", "service = 'cloudflare'"),
+            ("www.münchen.example", "service = 'cloudflare'"),
+        ];
+        insta::assert_snapshot!(wrong.map(|(host, dns)| problems(&site(host, dns))).join("\n"), @r#"
+        site.toml:4: endpoint.www.dns.service: unknown DNS service "godaddy"; write one of: cloudflare, digitalocean, hetzner, rfc2136, route53, vultr, or lexicon:SERVICE for any other that lexicon knows
+        site.toml:4: endpoint.www.dns.service: unknown DNS service "lexicon:../gandi"; write one of: cloudflare, digitalocean, hetzner, rfc2136, route53, vultr, or lexicon:SERVICE for any other that lexicon knows
+        site.toml:4: endpoint.www.dns.server: is missing; write for example "ns1.example.org"
+        site.toml:4: endpoint.www.dns.server: not used with lexicon, which knows the service's address; remove this key
+        site.toml:4: endpoint.www.dns.server: the token would be sent in clear text; write "https://…", or remove this key
+        site.toml:2: endpoint.www.host: contains two dots in a row; write for example "www.example.org"
+        site.toml:2: endpoint.www.host: must be ASCII; write an international name in Punycode ("xn--…")
+        site.toml:2: endpoint.www.host: write the name that visitors use, such as "www.example.org", or leave it out
+        site.toml:4: endpoint.www.dns.zone: www.münchen.example is not in the zone "example.org"; write the end of the name, such as "example.org"
+        "#);
     }
 
     #[test]
@@ -398,7 +402,7 @@ mod tests {
         let (a, b): (Name, Name) = ("a".parse().unwrap(), "b".parse().unwrap());
         assert_eq!(file.unknown_nodes(&[&a, &b]), []);
         let found = file.unknown_nodes(&[&b]);
-        assert_eq!(found[0].text, "there is no node a; write one of: b");
+        insta::assert_snapshot!(found[0].text, @"there is no node a; write one of: b");
         assert_eq!(found[0].line, 36);
     }
 }

@@ -253,16 +253,16 @@ mod tests {
     #[test]
     fn a_check_of_another_machine_is_rejected_with_a_suggestion() {
         let actual = read("{ http = \"https://example.net/up\" }").unwrap_err();
-        assert!(
-            actual.ends_with("{ http = \"https://127.0.0.1:443/up\", host = \"example.net\" }"),
-            "{actual}"
-        );
-        for url in
-            ["ftp://localhost/", "http://", "http://:80/", "http://localhost:http/", "unix:/run/app.sock"]
-        {
-            let actual = read(&format!("{{ http = \"{url}\" }}")).unwrap_err();
-            assert!(actual.contains("http://127.0.0.1:8080/health"), "{url}: {actual}");
-        }
+        insta::assert_snapshot!(actual, @r#""https://example.net/up" may point to another machine; each server checks only itself, so write for example { http = "https://127.0.0.1:443/up", host = "example.net" }"#);
+        let wrong =
+            ["ftp://localhost/", "http://", "http://:80/", "http://localhost:http/", "unix:/run/app.sock"];
+        insta::assert_snapshot!(wrong.map(|url| read(&format!("{{ http = \"{url}\" }}")).unwrap_err()).join("\n"), @r#"
+        "ftp://localhost/" is not a valid HTTP URL; each server checks only itself, so write for example "http://127.0.0.1:8080/health"
+        "http://" is not a valid HTTP URL; each server checks only itself, so write for example "http://127.0.0.1:8080/health"
+        "http://:80/" is not a valid HTTP URL; each server checks only itself, so write for example "http://127.0.0.1:8080/health"
+        "http://localhost:http/" is not a valid HTTP URL; each server checks only itself, so write for example "http://127.0.0.1:8080/health"
+        "unix:/run/app.sock" is not a valid HTTP URL; each server checks only itself, so write for example "http://127.0.0.1:8080/health"
+        "#);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(open, Ok(Check::Socket { path: "/run/mysqld/mysqld.sock".into() }));
         let page = read("{ http = \"http://localhost/up\", unix = \"/run/app.sock\" }").unwrap();
         assert!(matches!(page, Check::Http { socket: Some(path), .. } if path == "/run/app.sock"));
-        assert!(read("{ unix = \"app.sock\" }").unwrap_err().contains("/run/app.sock"));
-        assert!(read("{ unix = \"/run/a\", tcp = 80 }").unwrap_err().contains("exactly one"));
+        insta::assert_snapshot!(read("{ unix = \"app.sock\" }").unwrap_err(), @r#"write the whole path of a Unix socket such as "/run/app.sock", at most 107 bytes"#);
+        insta::assert_snapshot!(read("{ unix = \"/run/a\", tcp = 80 }").unwrap_err(), @r#"needs exactly one of `http`, `tcp`, `exec` and `unix` (or `http` with `unix`); write for example { http = "http://127.0.0.1:8080/health" }"#);
     }
 }

@@ -84,6 +84,6 @@ mod tests {
             None
         );
         let problems = parse(&format!("{DATABASE}to = ['c']\n")).unwrap().or_with_tokens(tokens).unwrap_err();
-        assert!(problems[0].text.contains("must not run a dump"), "{problems:?}");
+        insta::assert_snapshot!(problems[0].text, @"c has the tokens, so it must not run a dump; add another server, which proves the backup");
     }
 }

@@ -71,14 +71,13 @@ mod tests {
             [22, 25, 26, 993, 6_005].map(|port| site.names_port(port)),
             [true, true, false, true, true]
         );
-        for (keys, expected) in [
-            ("login = 'root@a'", "the name of an account"),
-            ("login = 'root'\nssh_port = 0", "remove one of them"),
-            ("ports = ['53/udp']", "write TCP ports"),
-            ("ports = ['smtp']", "is not a port"),
-        ] {
-            let problem = parse(keys).unwrap_err()[0].to_string();
-            assert!(problem.contains(expected), "{problem}");
-        }
+        let wrong =
+            ["login = 'root@a'", "login = 'root'\nssh_port = 0", "ports = ['53/udp']", "ports = ['smtp']"];
+        insta::assert_snapshot!(wrong.map(|keys| parse(keys).unwrap_err()[0].to_string()).join("\n"), @r#"
+        site.toml:2: watch.login: write the name of an account, such as "root"
+        site.toml:2: watch.login: `ssh_port = 0` turns SSH checks off: remove one of them
+        site.toml:2: watch.ports: "53/udp": write TCP ports from 1 to 65535, the lower one first
+        site.toml:2: watch.ports[0]: "smtp" is not a port; write for example 25, "6000-6010" or "any"
+        "#);
     }
 }

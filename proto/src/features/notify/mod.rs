@@ -6,6 +6,7 @@
 
 pub(crate) mod downtime;
 pub mod heartbeat;
+mod kinds;
 pub(crate) mod outbox;
 mod planned;
 pub(crate) mod second_sender;

@@ -11,6 +11,7 @@
 //! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
 use super::downtime::{Downtime, Outage};
+use super::kinds;
 use super::planned::Orders;
 use super::second_sender::{Facts, Second, SecondSender};
 use super::spec::Channel;
@@ -298,7 +299,7 @@ impl Recipient {
             let entry = Entry { pending: one, waited, is_repeat: self.last.contains_key(kind) && !one.begun };
             if self.delivered.contains(&one.key()) {
                 continue;
-            } else if !story::is_part(kind) {
+            } else if !kinds::is_part(kind) {
                 others.push(entry);
             } else if one.begun || !orders.explain(one.incident, now.unix_ms) {
                 entries.push(entry);
@@ -327,7 +328,7 @@ impl Recipient {
         let is_recorded = !self
             .delivered
             .iter()
-            .any(|(id, _)| state.incidents.get(*id).is_some_and(|it| story::is_part(&it.matter)));
+            .any(|(id, _)| state.incidents.get(*id).is_some_and(|it| kinds::is_part(&it.matter)));
         if !story.is_due() || !(is_recorded || (story.is_down() && !heard.is_down)) {
             return None;
         }

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** The loss of a server is never planned, and neither is anything that takes longer than [`PLANNED_MS_MAX`].
 
+use super::kinds::{is_loss, is_passing};
 use crate::incident::{Incident, IncidentKind};
 use crate::incident_text::{Cause, IncidentText};
 use crate::state::State;
@@ -29,7 +30,7 @@ impl Orders<'_> {
             let is_expected = |text| is_order(text) || matches!(text, Some(IncidentText::Serves { .. }));
             return lasted_ms < PLANNED_MS_MAX && (texts().all(is_expected) || self.is_during_sync(opened));
         }
-        let may_follow = super::story::is_passing(&incident.matter) && !texts().any(is_loss);
+        let may_follow = is_passing(&incident.matter) && !texts().any(is_loss);
         may_follow && self.explain_time(opened, lasted_ms)
     }
 
@@ -60,9 +61,4 @@ const fn is_order(text: Option<&IncidentText>) -> bool {
                 | IncidentText::Moved { cause: Cause::Drained { .. }, .. }
         )
     )
-}
-
-/// Whether commits may be lost.
-pub(super) const fn is_loss(text: Option<&IncidentText>) -> bool {
-    matches!(text, Some(IncidentText::DatabaseSalvaged { .. } | IncidentText::DatabaseForced { .. }))
 }

@@ -9,6 +9,7 @@
 //! all that is pending, so what is held back is late, and not lost.
 
 use super::downtime::Outage;
+use super::kinds::{is_cause, is_loss, is_part, is_passing, means_down};
 use super::{PendingNotification, Phase};
 use crate::id::Name;
 use crate::incident::{Incident, IncidentKind};
@@ -50,40 +51,6 @@ pub(super) struct Story<'a> {
     pub(super) was_down: bool,
 }
 
-/// Whether an incident is about the availability of the site or its data. The others are notified one by one.
-pub(super) const fn is_part(kind: &IncidentKind) -> bool {
-    is_passing(kind)
-        || matches!(
-            kind,
-            IncidentKind::Move(_)
-                | IncidentKind::NodeLost(_)
-                | IncidentKind::NodeUnwell(_)
-                | IncidentKind::Files(_)
-                | IncidentKind::Backup(_)
-        )
-}
-
-/// Whether it leaves nothing behind once it is closed, and comes with any move or restart.
-pub(super) const fn is_passing(kind: &IncidentKind) -> bool {
-    kind.is_outage()
-        || matches!(
-            kind,
-            IncidentKind::ServiceDown(..)
-                | IncidentKind::Standby(..)
-                | IncidentKind::Database(_)
-                | IncidentKind::ForwardingFailed(_)
-        )
-}
-
-/// Failed routing may concern only a standby.
-const fn means_down(kind: &IncidentKind) -> bool {
-    kind.is_outage() && !matches!(kind, IncidentKind::RoutingFailed(_))
-}
-
-const fn is_cause(kind: &IncidentKind) -> bool {
-    kind.is_outage() || matches!(kind, IncidentKind::NodeLost(_) | IncidentKind::Move(_))
-}
-
 impl Story<'_> {
     pub(super) fn is_due(&self) -> bool {
         self.has_new_outage() || self.is_up_again() || self.entries.iter().any(|entry| self.is_ripe(entry))
@@ -110,7 +77,7 @@ impl Story<'_> {
             && pending.phase == Phase::Over
             && is_passing(&incident.matter)
             && !incident.matter.is_outage()
-            && !incident.lines.iter().any(|line| super::planned::is_loss(line.remark.as_ref()))
+            && !incident.lines.iter().any(|line| is_loss(line.remark.as_ref()))
             && causes.peek().is_some()
             && causes.all(|cause| self.told_phase(cause) == Some(Phase::Over))
     }
@@ -147,7 +114,7 @@ impl Story<'_> {
         if is_repeat && !kind.is_outage() {
             return false;
         }
-        let is_loss = pending.incident.lines.iter().any(|line| super::planned::is_loss(line.remark.as_ref()));
+        let is_loss = pending.incident.lines.iter().any(|line| is_loss(line.remark.as_ref()));
         let mut causes = self.causes_of(pending.incident).peekable();
         if is_loss || causes.peek().is_none() || (is_open && matches!(kind, IncidentKind::NodeLost(_))) {
             return waited >= GATHER;

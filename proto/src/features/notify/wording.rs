@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Every line of an incident begins with `- ` and its time. No decision reads these texts.
 
-use super::planned::is_loss;
+use super::kinds::{is_loss, is_part};
 use super::story::{GATHER, Story};
 use super::{PendingNotification, Phase};
 use crate::incident::{Incident, IncidentKind};
@@ -170,7 +170,7 @@ fn details(state: &State, due: &[PendingNotification<'_>]) -> String {
     for one in due.iter().skip(due.len().saturating_sub(LISTED_MAX)) {
         let incident = one.incident;
         let _ = writeln!(text, "{} (incident {})", title(state, incident), incident.id);
-        let is_brief = due.len() > DETAILED_MAX || (one.begun && super::story::is_part(&incident.matter));
+        let is_brief = due.len() > DETAILED_MAX || (one.begun && is_part(&incident.matter));
         let shown = if is_brief { 1 } else { LINES_MAX };
         for line in incident.lines.iter().skip(incident.lines.len().saturating_sub(shown)) {
             let _ = writeln!(text, "- {} {line}", time_of_day(line.unix_ms));

@@ -18,6 +18,16 @@ pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     scene.protect()?;
     scene.laptop.shell.run(": > requests")?;
 
+    // These come first, because a drill is refused while a database is on its way back after a reboot.
+    println!("the operator deploys, and runs a drill");
+    scene.laptop.shell.run("ssh web1 'echo 2 > /srv/shop/VERSION'")?;
+    scene.laptop.enter("stead sync --yes")?;
+    scene.laptop.wait_for("stead status")?;
+    scene.laptop.enter("stead drill www")?;
+    thread::sleep(STRAGGLERS_WITHIN);
+    scene.visitor.report("during the sync and the drill");
+    ensure!(scene.count_notifications()? == 0, "the operator was notified of his own orders");
+
     println!("web1 loses power");
     world.machine("web1")?.lose_power()?;
     scene.expect_notification(0)?;
@@ -34,17 +44,10 @@ pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     SERVERS.iter().try_for_each(|server| world.machine(server)?.boot())?;
     // No server could send anything before.
     scene.expect_notification(before)?;
-    let holder = scene.visitor.wait_until_served()?;
+    scene.visitor.wait_until_served()?;
     scene.visitor.report("during the reboot");
     scene.laptop.wait_for("stead status")?;
 
-    println!("the operator deploys, and runs a drill");
-    scene.laptop.shell.run(&format!("ssh {holder} 'echo 2 > /srv/shop/VERSION'"))?;
-    scene.laptop.enter("stead sync --yes")?;
-    scene.laptop.wait_for("stead status")?;
-    scene.laptop.wait_for("stead drill www")?;
-    scene.visitor.wait_until_served()?;
-    scene.visitor.report("during the sync and the drill");
     thread::sleep(STRAGGLERS_WITHIN);
 
     print!("{}", scene.laptop.shell.run("cat requests")?);

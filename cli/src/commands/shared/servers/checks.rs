@@ -322,12 +322,9 @@ mod tests {
     fn a_failing_check_without_consequences_is_only_reported() {
         let dry_runs = tried(&Present::default(), &site(80, ""), [FAILS, FAILS]);
         assert_eq!(dry_runs.refuse_harm(), Ok(()));
-        assert!(
-            dry_runs
+        insta::assert_snapshot!(dry_runs
                 .next_steps()
-                .concat()
-                .starts_with("The health check of web fails on a and b: status 404.")
-        );
+                .concat(), @"The health check of web fails on a and b: status 404. Install or repair the application there. Until then it counts as down.");
     }
 
     #[test]
@@ -335,6 +332,6 @@ mod tests {
         let mut dry_runs = DryRuns::of(&present(Site::default(), &[]), &site(80, "'web'"));
         dry_runs.mark_not_checked(&name("a"), "no ssh");
         assert_eq!((dry_runs.refuse_harm(), dry_runs.passed()), (Ok(()), vec![]));
-        assert_eq!(dry_runs.not_checked(), ["The health check of web was not checked on a: no ssh."]);
+        insta::assert_snapshot!(dry_runs.not_checked().join("\n"), @"The health check of web was not checked on a: no ssh.");
     }
 }

@@ -165,8 +165,8 @@ mod tests {
     fn a_secret_that_differs_from_a_servers_goes_nowhere_and_the_operator_is_told() {
         let secret = secret(TOKEN, Some(("another", false)));
         assert_eq!(receivers(&secret), [""; 0]);
-        assert!(secret.warning().unwrap().starts_with("/etc/stead/dns.token on a differs from"));
-        assert!(secret.next_step().unwrap().starts_with("/etc/stead/dns.token is missing on b."));
+        insta::assert_snapshot!(without_directory(&secret.warning().unwrap()), @"/etc/stead/dns.token on a differs from LOCAL_FILE and stays as it is. To replace it, move it away there, and run this command again. Keep an old password: its backups need it");
+        insta::assert_snapshot!(without_directory(&secret.next_step().unwrap()), @"/etc/stead/dns.token is missing on b. Copy it there, with mode 600.");
     }
 
     #[test]
@@ -179,13 +179,20 @@ mod tests {
         ] {
             let secret = secret(path, None);
             assert_eq!(receivers(&secret), [""; 0], "{path}");
-            assert_eq!(secret.next_step(), Some(format!("{path} is missing on a and b. {BY_HAND}")));
+            insta::allow_duplicates! { insta::assert_snapshot!(secret.next_step().unwrap().replace(path, "FILE"), @"FILE is missing on a and b. Copy it there, with mode 600.") }
         }
     }
 
     #[test]
     fn a_secret_that_is_not_on_this_machine_is_a_next_step() {
         let step = secret("/etc/stead/backup.password", None).next_step().unwrap();
-        assert!(step.contains("Save it as ") && step.contains("`stead apply "), "{step}");
+        insta::assert_snapshot!(without_directory(&step), @"/etc/stead/backup.password is missing on a and b. Save it as LOCAL_FILE on this machine, and run `stead apply LOCAL_FILE");
+    }
+
+    /// The temporary directory differs in each run.
+    fn without_directory(text: &str) -> String {
+        let temporary = std::env::temp_dir().display().to_string();
+        let shown = |word| if str::starts_with(word, &temporary) { "LOCAL_FILE" } else { word };
+        Vec::from_iter(text.split(' ').map(shown)).join(" ")
     }
 }
