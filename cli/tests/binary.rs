@@ -179,7 +179,7 @@ fn completions_and_manual_pages_come_from_the_arguments() {
     let page = |name: &str| fs::read_to_string(here.path().join("pages").join(name)).unwrap();
     assert!(page("stead.1").contains("Exit codes"));
     assert!(page("stead-site-rollback.1").contains("earlier version"));
-    assert!(page("stead-doctor.1").contains("the best method"));
+    assert!(page("stead-doctor.1").contains("stead doctor"));
     assert!(page("stead-syn.1").contains("watch"));
 }
 

@@ -25,6 +25,7 @@ pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     scene.laptop.wait_for("stead status")?;
     scene.laptop.enter("stead drill www")?;
     thread::sleep(STRAGGLERS_WITHIN);
+    scene.visitor.wait_until_served()?;
     scene.visitor.report("during the sync and the drill");
     ensure!(scene.count_notifications()? == 0, "the operator was notified of his own orders");
 

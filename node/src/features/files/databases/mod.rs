@@ -366,7 +366,8 @@ impl Copying<'_> {
             ))
         } else if let Some((node, peer)) = silent {
             Some(silence_text(name, &state.name_of(*node), peer.behind))
-        } else if *step == Step::Stray {
+        } else if *step == Step::Stray && !self.job.has_lease() {
+            // With the lease, these are the last changes before a move: the log names the successor while Redis still saves.
             Some(format!(
                 "writes to {name} without holding the endpoint. These changes will be set aside. Run jobs that write only on the holder"
             ))
