@@ -9,6 +9,8 @@ use stead_proto::state::State;
 
 /// An incident opens some seconds after its problem, and a holder stops serving some seconds after an order.
 const NEAR_MS: u64 = 15_000;
+/// A failure of the holder that opens an incident lasts longer. Beside a shorter outage, that of a standby is chance.
+const FAILURE_MS_MIN: u64 = 1_000;
 const LISTED_MAX: usize = 10;
 
 /// How long the endpoint was not served in the interval, in milliseconds.
@@ -59,13 +61,10 @@ pub(super) fn longest_first(report: &Report) -> Vec<String> {
 }
 
 fn cause(state: &State, course: &ReportTimeline, outage: &Outage) -> Option<String> {
-    // An interval has no nodes if an agent has filled it in after its start.
-    let mut during = course
-        .stretches
-        .iter()
-        .filter(|it| (outage.from_unix_ms..outage.to_unix_ms).contains(&it.from_unix_ms));
-    if during.any(|stretch| stretch.nodes.is_empty()) {
-        return Some("no majority of the servers was running".into());
+    let times = outage.from_unix_ms..outage.to_unix_ms;
+    let mut during = course.stretches.iter().filter(|stretch| times.contains(&stretch.from_unix_ms));
+    if during.any(|stretch| lacks_majority(state, stretch)) {
+        return Some("no majority of the servers was running and connected".into());
     }
     let near = outage.from_unix_ms.saturating_sub(NEAR_MS)..outage.to_unix_ms.saturating_add(NEAR_MS);
     let mut causes = Vec::new();
@@ -76,7 +75,19 @@ fn cause(state: &State, course: &ReportTimeline, outage: &Outage) -> Option<Stri
             causes.extend(as_cause(state, incident));
         }
     }
+    if outage.unserved_ms < FAILURE_MS_MIN {
+        causes.retain(|(rank, _)| *rank != Rank::Failure);
+    }
     causes.into_iter().min().map(|(_, text)| terminal_safe(&text))
+}
+
+fn lacks_majority(state: &State, stretch: &TimelineInterval) -> bool {
+    let is_voter =
+        |name: &str| state.member_named(name).is_some_and(|it| state.config.voters.contains(&it.id));
+    let silent =
+        stretch.nodes.iter().filter(|it| is_voter(&it.node) && it.silent_ms > stretch.seen_ms / 2).count();
+    // An interval has no nodes if an agent has filled it in after its start.
+    stretch.nodes.is_empty() || state.config.voters.len().saturating_sub(silent) < state.config.majority()
 }
 
 /// Those that explain more come first.

@@ -68,6 +68,20 @@ fn the_longest_outage_comes_first_and_each_has_the_incident_of_its_time() {
 }
 
 #[test]
+fn an_outage_while_most_voters_are_silent_has_that_as_its_cause() {
+    let answers = crate::sample::healthy();
+    let state = Agreement::of(&answers).state().unwrap();
+    // b is silent in that interval.
+    let mut course = with_outages_in(&[310]).course;
+    let cause = |course: &crate::json::ReportTimeline| outages::outages(state, course, "www").remove(0).cause;
+    assert_eq!(cause(&course), None);
+    for stretch in &mut course.stretches {
+        stretch.nodes[0].silent_ms = stretch.seen_ms;
+    }
+    insta::assert_snapshot!(cause(&course).unwrap(), @"no majority of the servers was running and connected");
+}
+
+#[test]
 fn the_json_of_a_report_keeps_its_shape() {
     let mut told = told();
     told.course.stretches.truncate(1);

@@ -119,7 +119,7 @@ impl Mesh {
             let vacant = Served { by: None, until: self.started, recorded: self.started };
             sampler.served = self.state.plans.keys().map(|name| (name.clone(), vacant)).collect();
             if !sampler.served.is_empty() {
-                self.features.downtime.add(now, sampler.absent);
+                self.features.downtime.add_absence(now, sampler.absent);
             }
         }
     }

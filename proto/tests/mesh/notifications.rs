@@ -142,6 +142,7 @@ fn a_reboot_of_all_servers_is_one_notification_with_the_time_in_which_none_ran()
 
     let [only] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
     assert!(only.urgent && only.title.starts_with("the site was down for 6"), "{only:?}");
+    assert!(only.title.contains("no majority"), "{only:?}");
 }
 
 #[test]

@@ -31,11 +31,13 @@ use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::features::files::undo::{LISTED_MAX, Undo, UndoPreview};
 use stead_proto::id::Name;
 use stead_proto::limits::FILES_SERVERS_MAX;
+use stead_proto::report::Report;
 use tokio::process::Command;
 use tokio::sync::mpsc;
 
@@ -121,6 +123,11 @@ pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
     let mut command = command.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
     command.args(["-c", &script, spec.path.rsplit('/').next().unwrap_or_default()]);
     Ok(command)
+}
+
+/// The part of the status about the programs that open this server's data, if they are less confined than they could be.
+pub(crate) fn sandbox_fallback(own: &Report) -> Option<FallbackSeen> {
+    if own.files.is_empty() { None } else { sandbox::fallback() }
 }
 
 /// What an undo would change in a directory, by its stored index. Blocks.

@@ -6,7 +6,6 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::Once;
 
 use landlock::{
     ABI, Access as _, AccessFs, PathBeneath, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _,
@@ -14,6 +13,7 @@ use landlock::{
 };
 use rustix::process::{Gid, Uid};
 use rustix::thread::CapabilitySet;
+use stead_proto::admin::FallbackSeen;
 use tokio::process::Command;
 
 use crate::base::seccomp;
@@ -43,14 +43,6 @@ pub(super) struct User {
 /// A command that starts in `directory`.
 pub(super) fn command(program: &str, directory: &File, user: &User, purpose: Purpose) -> io::Result<Command> {
     let paths = rules(directory, purpose).map_err(io::Error::other)?;
-    if paths.is_none() {
-        static WARNING: Once = Once::new();
-        WARNING.call_once(|| {
-            tracing::warn!(
-                "this kernel has no Landlock, so sqlite3 and tar can open all files of the application's user"
-            );
-        });
-    }
     let (capabilities, filter) = match purpose {
         Purpose::ReadDatabase | Purpose::WriteDatabase => (CapabilitySet::empty(), seccomp::only_files()?),
         Purpose::Archive => (CapabilitySet::DAC_READ_SEARCH, seccomp::only_unix_sockets()?.into()),
@@ -68,6 +60,22 @@ pub(super) fn command(program: &str, directory: &File, user: &User, purpose: Pur
     command.env_clear().env("PATH", "/usr/bin:/bin");
     sys::start_in(sandbox, &mut command);
     Ok(command)
+}
+
+/// What `stead doctor` shows if the kernel cannot limit the files.
+pub(super) fn fallback() -> Option<FallbackSeen> {
+    let created = Ruleset::default().handle_access(AccessFs::ReadFile).and_then(Ruleset::create);
+    if created.is_ok_and(|rules| Option::<OwnedFd>::from(rules).is_some()) {
+        return None;
+    }
+    Some(FallbackSeen {
+        part: "file sandbox".into(),
+        rung: "user rights".into(),
+        best: false,
+        cost: "sqlite3 and tar can open all files of the application's user".into(),
+        remedy: "Landlock is missing: boot Linux 5.13 or later, with `landlock` in /sys/kernel/security/lsm"
+            .into(),
+    })
 }
 
 /// `None` if the kernel cannot enforce them.

@@ -15,6 +15,8 @@ pub(crate) struct Outage {
     pub(crate) noticed: Instant,
     pub(crate) last: Instant,
     pub(crate) lasted: Span,
+    /// Whether this node has found no lease and no promise after its start.
+    pub(crate) lacked_majority: bool,
 }
 
 /// The oldest first.
@@ -32,7 +34,15 @@ impl Downtime {
         if self.0.len() == OUTAGES_MAX {
             self.0.pop_front();
         }
-        self.0.push_back(Outage { noticed: now, last: now, lasted: span });
+        self.0.push_back(Outage { noticed: now, last: now, lasted: span, lacked_majority: false });
+    }
+
+    /// The same for the time before this node's start, in which no majority ran.
+    pub(crate) fn add_absence(&mut self, now: Instant, span: Span) {
+        self.add(now, span);
+        if let Some(outage) = self.0.back_mut() {
+            outage.lacked_majority = span > Span::ZERO;
+        }
     }
 
     /// Those that lasted beyond `since`.

@@ -56,15 +56,18 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     } else {
         "the site is up, and no new outage was measured.".to_string()
     };
+    let cause = if story.outages.iter().any(|outage| outage.lacked_majority) {
+        "no majority of the servers was running".into()
+    } else {
+        headline(story.state, &due)
+    };
     let mut parts = match (is_down, story.was_down, down > Span::ZERO) {
-        (true, ..) => Vec::from(["the site is down".into(), headline(story.state, &due)]),
+        (true, ..) => Vec::from(["the site is down".into(), cause]),
         // The notification before has named the cause.
         (false, true, true) => Vec::from([format!("the site is up again after {down_for}")]),
         (false, true, false) => Vec::from(["the site is up again".into()]),
-        (false, false, true) => {
-            Vec::from([format!("the site was down for {down_for}"), headline(story.state, &due)])
-        }
-        (false, false, false) => Vec::from([headline(story.state, &due)]),
+        (false, false, true) => Vec::from([format!("the site was down for {down_for}"), cause]),
+        (false, false, false) => Vec::from([cause]),
     };
     if is_sequel && !is_down && open.is_empty() {
         parts.insert(0, "all clear".into());
@@ -82,7 +85,10 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     let has_lost = due
         .iter()
         .any(|one| !one.begun && one.incident.lines.iter().any(|line| is_loss(line.remark.as_ref())));
-    let act = if is_down {
+    let act = if is_down && !deeds.is_empty() && !has_lost {
+        "act if no notification says within two minutes that the site is up. `stead status` says what to do."
+            .into()
+    } else if is_down {
         "act now. `stead status` says what to do.".into()
     } else if has_lost {
         "check your data: the last commits may be lost.".into()
