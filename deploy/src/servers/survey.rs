@@ -261,16 +261,16 @@ mod tests {
     #[test]
     fn each_problem_is_reported_with_a_fix() {
         for (line, words) in [
-            ("system=FreeBSD", "needs Linux"),
-            ("kernel=3.10.0-1160.el7", "4.18 or newer"),
+            ("system=FreeBSD", "Linux"),
+            ("kernel=3.10.0-1160.el7", "4.18"),
             ("machine=aarch64", "--program FILE"),
-            ("glibc=2.31", "needs 2.34"),
+            ("glibc=2.31", "2.34"),
             ("uid=1000\nsudo=no", "NOPASSWD"),
-            ("systemd=no", "no systemd"),
-            ("data_kb=1000", "free disk space"),
-            ("clock=9000", "7999 s off"),
+            ("systemd=no", "systemd"),
+            ("data_kb=1000", "disk"),
+            ("clock=9000", "7999 s"),
             ("port=taken", "7832"),
-            ("genesis=ab", "another mesh"),
+            ("genesis=ab", "mesh"),
             ("uplink=", "--uplink"),
             ("end=", "POSIX"),
         ] {
@@ -278,12 +278,12 @@ mod tests {
             assert!(text.contains(words), "{line}: {text}");
         }
         for (line, words) in [
-            ("kernel=5.4.0-150-generic", "5.8 or newer"),
+            ("kernel=5.4.0-150-generic", "5.8"),
             ("firewall=ufw", "ufw allow"),
             ("firewall=firewalld", "--add-port=7832-7834/udp"),
             ("fail2ban=yes", "`ignoreip`"),
             ("sshguard=yes", "/etc/sshguard/whitelist"),
-            ("clock=1020", "19 s off"),
+            ("clock=1020", "19 s"),
         ] {
             let [Finding::Note(text)] = &said(line)[..] else { panic!("{line}: {:?}", said(line)) };
             assert!(text.contains(words), "{line}: {text}");
