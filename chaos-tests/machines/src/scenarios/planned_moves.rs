@@ -6,6 +6,7 @@ use crate::sites::NOTES_WITH_REDIS;
 use crate::world::World;
 use anyhow::ensure;
 
+const MOVE_BACK: &str = "stead move www --to web1";
 const SECTIONS: &str = "[service.redis]
 run = 'holder'
 unit = 'redis-server.service'
@@ -30,6 +31,11 @@ ExecStop=/bin/sh -c 'sleep 7; redis-cli incr stops'
 ";
 /// With this option for tests, Redis needs 12 s to save 100 keys.
 const FILL: &str = "for n in $(seq 99); do echo set order$n paid; done | redis-cli; redis-cli config set rdb-key-save-delay 120000";
+const IMPATIENT_UNIT: &str = "cd /etc/systemd/system; mkdir redis-server.service.d
+printf '[Service]\\nTimeoutStopSec=3\\n' > redis-server.service.d/timeout.conf; systemctl daemon-reload";
+/// As the kernel does when memory runs out.
+const KILL_DURING_SAVE: &str = "redis-cli config set rdb-key-save-delay 120000
+systemd-run sh -c 'until ls /var/lib/redis/temp-*; do sleep 0.1; done; systemctl kill --signal KILL redis-server'";
 const LOCK: &str = "systemd-run --unit lock --uid www-data sh -c \"(echo 'begin immediate;'; sleep 600) | sqlite3 /srv/notes/storage/main.db\"";
 const WRITE: &str =
     "runuser -u www-data -- sqlite3 -cmd '.timeout 5000' /srv/notes/storage/main.db 'create table last (a)'";
@@ -39,6 +45,7 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let (web1, web2) = (world.machine("web1")?.shell()?, world.machine("web2")?.shell()?);
     for server in [&web1, &web2] {
         server.write("/etc/systemd/system/worker.service", WORKER)?;
+        server.run(IMPATIENT_UNIT)?;
     }
     web1.run("redis-cli set first 1; redis-cli save")?;
     web2.run("systemctl stop redis-server; find /var/lib/redis -mindepth 1 -delete")?;
@@ -52,11 +59,16 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.enter("stead move www --to web2")?;
     laptop.wait_for("[ $(ssh web2 redis-cli dbsize) = 101 ] && stead status")?;
 
+    println!("Redis is killed while it saves");
+    web2.run(KILL_DURING_SAVE)?;
+    stays_on_web2(&laptop, MOVE_BACK, "killed while it saved")?;
+    laptop.wait_for("stead status")?;
+
     println!("the standby cannot take the last changes");
     web1.run(LOCK)?;
     web2.run(WRITE)?;
-    for command in ["stead move www --to web1", "stead drain web2"] {
-        stays_on_web2(&laptop, command)?;
+    for command in [MOVE_BACK, "stead drain web2"] {
+        stays_on_web2(&laptop, command, "web1 cannot store main")?;
     }
     web1.run("systemctl stop lock")?;
     laptop.wait_for("stead status")?;
@@ -66,12 +78,9 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.wait_for("[ $(ssh web1 redis-cli dbsize) = 101 ]").map(drop)
 }
 
-fn stays_on_web2(laptop: &Laptop, command: &str) -> anyhow::Result<()> {
+fn stays_on_web2(laptop: &Laptop, command: &str, reason: &str) -> anyhow::Result<()> {
     let screen = laptop.try_to_enter(command)?;
-    ensure!(
-        screen.exit_code == Some(1) && screen.text.contains("web1 cannot store main"),
-        "`{command}` goes ahead"
-    );
+    ensure!(screen.exit_code == Some(1) && screen.text.contains(reason), "`{command}` goes ahead");
     ensure!(laptop.status(HOLDER)? == "web2", "`{command}` has moved the site");
     laptop.wait_for("[ $(ssh web2 redis-cli dbsize) = 101 ] && ssh web2 systemctl is-active worker").map(drop)
 }

@@ -44,6 +44,10 @@ impl Programs {
         self.units.iter().chain(&self.triggered)
     }
 
+    pub(super) fn is_store(&self, name: &String) -> bool {
+        self.stores.contains(name)
+    }
+
     /// A job that was added is then left to save, instead of being killed.
     pub(super) fn set_store(&mut self, target: &JobTarget) {
         let (JobTarget::Unit(name) | JobTarget::Container(name)) = target;
@@ -117,9 +121,8 @@ impl Programs {
     /// The stores, and all others.
     fn split(&self) -> (Self, Self) {
         let part = |is_store| {
-            let of = |all: &[String]| {
-                all.iter().filter(|name| self.stores.contains(name) == is_store).cloned().collect()
-            };
+            let of =
+                |all: &[String]| all.iter().filter(|name| self.is_store(name) == is_store).cloned().collect();
             let (units, triggered, containers) = (of(&self.units), of(&self.triggered), of(&self.containers));
             Self { units, triggered, containers, stores: Vec::new() }
         };

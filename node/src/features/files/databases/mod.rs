@@ -262,9 +262,13 @@ impl Copying<'_> {
             if let Some(Answer::Version { version, .. }) = &answer { Some(version.as_ref()) } else { None };
         let round = Round { looked_at, has_changed, own: copy.version(), of_successor: its };
         let result = if self.brake.now.is_held { Some(Err(Obstacle::Held)) } else { sending.take(round) };
-        if let Some(result) = result {
-            self.end_sending(result);
+        let Some(mut result) = result else { return };
+        let begun_unix_ms =
+            clock::unix_ms().saturating_sub(clock::now().since(sending.handover.begun).as_ms());
+        if matches!(&copy.database.engine, Engine::Redis(redis) if redis.has_died_saving(begun_unix_ms)) {
+            result = Err(Obstacle::NotSaved);
         }
+        self.end_sending(result);
     }
 
     fn end_sending(&self, result: Result<(), Obstacle>) {

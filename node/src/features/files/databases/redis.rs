@@ -16,13 +16,15 @@ use tokio::runtime::Runtime;
 use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
-use crate::features::files::tree::Tree;
+use crate::features::files::tree::{Tree, modified_unix_ms};
 use crate::features::files::watcher::Watcher;
 use crate::features::jobs;
 
 pub(super) const NAME: &str = "redis";
 /// From Redis 7 on, the log is several files in this directory. A manifest names them.
 pub(super) const LOG_DIRECTORY: &str = "appendonlydir";
+/// Redis writes a file under such a name, and then renames it.
+const UNFINISHED: &str = "temp-";
 const FILES_MAX: usize = 64;
 /// Redis may begin another file during a copy, or be started during a replacement.
 const ATTEMPTS_MAX: usize = 3;
@@ -82,6 +84,24 @@ impl Redis {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether Redis has left a dump unfinished since that time, and has no log that makes up for it. It must have stopped.
+    pub(super) fn has_died_saving(&self, since_unix_ms: u64) -> bool {
+        let (mut finished_unix_ms, mut unfinished_unix_ms) = (since_unix_ms, 0);
+        for (path, _) in self.tree.walk(None, &mut Watcher::default()).files {
+            let name = String::from_utf8_lossy(path.as_bytes());
+            let written_unix_ms = self.tree.about_own(&name).map_or(0, |file| modified_unix_ms(&file));
+            match Part::of(&path) {
+                Some(Part::Log | Part::Manifest) => return false,
+                Some(Part::Dump) => finished_unix_ms = finished_unix_ms.max(written_unix_ms),
+                None if name.starts_with(UNFINISHED) => {
+                    unfinished_unix_ms = unfinished_unix_ms.max(written_unix_ms);
+                }
+                None => {}
+            }
+        }
+        unfinished_unix_ms > finished_unix_ms
     }
 
     /// Replaces the files with those of an archive beside them.
@@ -195,7 +215,7 @@ impl Part {
     fn of(path: &FilePath) -> Option<Self> {
         let path = std::str::from_utf8(path.as_bytes()).ok()?;
         let (directory, name) = path.split_once('/').unwrap_or((LOG_DIRECTORY, path));
-        let is_finished = directory == LOG_DIRECTORY && !name.contains('/') && !name.starts_with("temp-");
+        let is_finished = directory == LOG_DIRECTORY && !name.contains('/') && !name.starts_with(UNFINISHED);
         match name.rsplit_once('.').filter(|_| is_finished)?.1 {
             "rdb" => Some(Self::Dump),
             "manifest" => Some(Self::Manifest),
@@ -268,6 +288,24 @@ mod tests {
         assert_eq!(digest(target.path()), sent);
         let is_there = ["old.aof", "temp-7.rdb", "users.acl"].map(|file| target.path().join(file).exists());
         assert_eq!(is_there, [false, false, true]);
+    }
+
+    #[test]
+    fn an_unfinished_dump_is_a_loss_only_if_it_is_new_and_nothing_makes_up_for_it() {
+        let cases: [(&[(&str, u64)], bool); 4] = [
+            (&[("dump.rdb", 1), ("temp-7.rdb", 6)], true),
+            (&[("dump.rdb", 1), ("temp-7.rdb", 4)], false),
+            (&[("dump.rdb", 7), ("temp-7.rdb", 6)], false),
+            (&[("appendonly.aof", 1), ("temp-7.rdb", 6)], false),
+        ];
+        for (files, is_loss) in cases {
+            let directory = tempfile::tempdir().unwrap();
+            for (name, unix_s) in files {
+                let written_at = std::time::UNIX_EPOCH + std::time::Duration::from_secs(*unix_s);
+                File::create(directory.path().join(name)).unwrap().set_modified(written_at).unwrap();
+            }
+            assert_eq!(redis(directory.path()).has_died_saving(5_000), is_loss, "{files:?}");
+        }
     }
 
     #[test]
