@@ -64,6 +64,11 @@ impl Stamp {
     }
 }
 
+/// `None` if the file is missing or damaged.
+pub(crate) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+}
+
 /// Fails unless so many bytes can be added to the disk of `file`.
 pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
     let disk = rustix::fs::fstatvfs(file)?;

@@ -8,6 +8,7 @@ use stead_proto::features::files::brake::{self, FilesAnswer, FilesOrder, FilesRe
 
 use super::job::Job;
 use crate::base::clock;
+use crate::base::disk::read_json;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,10 +28,7 @@ pub(super) struct Brake {
 impl Brake {
     pub(super) fn load(home: &Path) -> Self {
         let path = home.join("brake.json");
-        let stored = std::fs::read(&path)
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default();
+        let stored = read_json(&path).unwrap_or_default();
         Self { now: stored, stored, path }
     }
 

@@ -18,6 +18,7 @@ use stead_proto::features::jobs::permits::{Permit, is_valid};
 use stead_proto::time::Instant;
 
 use super::programs::Programs;
+use crate::base::disk::read_json;
 use crate::base::{clock, replace};
 
 const PERMIT: &str = "permit";
@@ -86,10 +87,7 @@ impl Place {
     }
 
     pub(super) fn programs(&self) -> Programs {
-        fs::read(self.0.join(PROGRAMS))
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default()
+        read_json(&self.0.join(PROGRAMS)).unwrap_or_default()
     }
 
     pub(super) fn set_programs(&self, programs: &Programs) -> io::Result<()> {

@@ -144,7 +144,7 @@ pub struct Contents {
 }
 
 /// How many rows of each table have stayed for a day or two, or since the first count.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastingRows {
     last: BTreeMap<String, u64>,
     /// The lowest counts since `day_begun_unix_ms`, and those of the day before.
@@ -167,8 +167,8 @@ pub const fn is_harmless(rows_at_risk: u64, rows_min: u64) -> bool {
 }
 
 impl LastingRows {
-    /// Takes note of a state that is no mistake.
-    pub fn add(&mut self, contents: &Contents, unix_ms: u64) {
+    /// Takes note of a state that is no mistake. Returns whether a lowest count has changed.
+    pub fn add(&mut self, contents: &Contents, unix_ms: u64) -> bool {
         if unix_ms.abs_diff(self.day_begun_unix_ms) >= LASTING_AFTER_MS {
             self.yesterday = core::mem::take(&mut self.today);
             self.day_begun_unix_ms = unix_ms;
@@ -183,8 +183,10 @@ impl LastingRows {
             let lowest = self.today.get(table).map_or(rows, |lowest| rows.min(*lowest));
             today.insert(table.clone(), if is_lasting { lowest } else { 0 });
         }
+        let has_changed = self.today != today;
         self.today = today;
         self.last.clone_from(&contents.rows);
+        has_changed
     }
 
     fn of(&self, table: &str) -> u64 {

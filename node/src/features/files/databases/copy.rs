@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Changes that a snapshot lacks are on the disk under another name before it replaces them.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,9 +18,11 @@ use super::history::{History, Keeper};
 use super::patch::Patch;
 use super::snapshot::{Hash, Look, Snapshot};
 use super::spares::{Spares, is_unread};
+use crate::base::disk::read_json;
 use crate::base::{clock, replace};
 
 const VERSIONS: &str = "versions.json";
+const LASTING_ROWS: &str = "lasting-rows.json";
 /// Follows the database's name.
 const LOST: &str = ".lost-";
 /// A check of integrity is followed by so many times its length without one, unless the file is replaced.
@@ -53,8 +55,7 @@ pub(super) struct LocalCopy {
 
 impl LocalCopy {
     pub(super) fn open(database: Database, home: PathBuf) -> Self {
-        let versions =
-            fs::read(home.join(VERSIONS)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let versions = read_json(&home.join(VERSIONS));
         let snapshot = database
             .tree
             .edit_own(&database.beside(Beside::Snapshot))
@@ -63,6 +64,8 @@ impl LocalCopy {
             let (_, version) = versions.into_iter().find(|(digest, _)| *digest == snapshot.digest)?;
             Some((version, snapshot.into()))
         });
+        // Without a snapshot, the counts may be those of another database.
+        let lasting = if own.is_some() { read_json(&home.join(LASTING_ROWS)) } else { None };
         let mut spares = Spares::default();
         spares.clear(&database);
         Self {
@@ -73,7 +76,7 @@ impl LocalCopy {
             live: Live::Missing,
             changed_since: None,
             contents: (None, None),
-            lasting: LastingRows::default(),
+            lasting: lasting.unwrap_or_default(),
             next_count: Instant::now(),
             next_check: Instant::now(),
             rows_min: 0,
@@ -332,9 +335,17 @@ impl LocalCopy {
     }
 
     fn set_own_contents(&mut self, contents: Contents) {
-        self.lasting.add(&contents, clock::unix_ms());
+        let has_changed = self.lasting.add(&contents, clock::unix_ms());
+        if has_changed && let Err(error) = self.store_lasting_rows() {
+            tracing::debug!(%error, "cannot store the counts of rows");
+        }
         (self.rows_min, self.next_count) = (contents.all_rows(), Instant::now() + COUNT_EVERY);
         self.contents.0 = Some(contents);
+    }
+
+    /// Otherwise the next agent would take the tasks of a full queue for rows that stay.
+    fn store_lasting_rows(&self) -> io::Result<()> {
+        replace::private_file(&self.home.join(LASTING_ROWS), serde_json::to_vec(&self.lasting)?.as_slice())
     }
 
     fn add_changes(&mut self, patch: &Patch) -> io::Result<()> {

@@ -198,6 +198,21 @@ fn a_queue_that_runs_empty_is_passed_on() {
 
 #[needs("sqlite3")]
 #[test]
+fn an_agent_that_starts_again_still_tells_a_full_queue_from_rows_that_stay() {
+    for (first_state, is_mistake) in
+        [(TABLES.to_owned(), false), (format!("{TABLES}; {}", STATEMENTS[1]), true)]
+    {
+        let (mut holder, _) = pair(&first_state);
+        holder.run(STATEMENTS[1]);
+        holder.publish();
+        holder.restart_agent();
+        holder.run("delete from notes");
+        assert_eq!(holder.is_suspect(FileIdentity::Same), is_mistake);
+    }
+}
+
+#[needs("sqlite3")]
+#[test]
 fn the_name_of_a_table_is_no_command() {
     let (mut holder, _) = pair(&format!("{TABLES}; {}", STATEMENTS[1]));
     let planted = holder.path("planted").display().to_string();

@@ -428,6 +428,12 @@ impl Server {
         Self { copy, offer: Offer::default(), application: None, runtime, spec, directory }
     }
 
+    fn restart_agent(&mut self) {
+        self.copy.wait_for_threads();
+        let database = Database::open(&Site::default(), &self.spec).unwrap();
+        self.copy = LocalCopy::open(database, self.path("home"));
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
