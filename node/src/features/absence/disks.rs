@@ -52,8 +52,7 @@ pub(crate) fn forecast(data_dir: &Path, paths: Vec<String>) -> Vec<Disk> {
 
 /// The stored samples and a new one, for one path on each file system.
 fn until_now(data_dir: &Path, paths: Vec<String>) -> Samples {
-    let stored = std::fs::read(data_dir.join(FILE)).unwrap_or_default();
-    let mut stored: Samples = serde_json::from_slice(&stored).unwrap_or_default();
+    let mut stored: Samples = crate::base::disk::read_json(&data_dir.join(FILE)).unwrap_or_default();
     let (now, mut devices, mut all) = (clock::unix_ms(), BTreeSet::new(), Samples::new());
     for path in paths {
         let (Ok(metadata), Ok(disk)) = (std::fs::metadata(&path), rustix::fs::statvfs(&path)) else {

@@ -121,7 +121,7 @@ impl Directory {
 
 /// Reads what [`store`] wrote. A missing or damaged file counts as empty.
 pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> T {
-    fs::read(path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    crate::base::disk::read_json(path).unwrap_or_default()
 }
 
 pub(super) fn store(path: &Path, value: &impl Serialize) -> Result<(), Error> {

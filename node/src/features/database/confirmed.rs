@@ -1,6 +1,6 @@
 //! The file that keeps a keeper's [`Confirmed`] across restarts of its agent and server.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ pub(super) struct ConfirmedFile {
 
 impl ConfirmedFile {
     pub(super) fn load(path: PathBuf) -> Self {
-        let last = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let last = crate::base::disk::read_json(&path);
         Self { last: last.unwrap_or_default(), path }
     }
 

@@ -63,9 +63,9 @@ impl Job {
 
     /// Runs until it is cancelled.
     pub(super) async fn run(self) {
-        let stored = std::fs::read(self.repository.directory.join(LEDGER)).unwrap_or_default();
+        let stored = crate::base::disk::read_json(&self.repository.directory.join(LEDGER));
         // Without a ledger, the next run begins at once and checks everything.
-        let mut ledger: Ledger = serde_json::from_slice(&stored).unwrap_or_default();
+        let mut ledger: Ledger = stored.unwrap_or_default();
         if ledger.since_unix_ms == 0 {
             ledger.since_unix_ms = clock::unix_ms();
         }

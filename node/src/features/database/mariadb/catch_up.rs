@@ -22,7 +22,7 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     pub(super) fn new(path: PathBuf) -> Self {
-        let known = std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let known = crate::base::disk::read_json(&path);
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         Self { path, boot: boot.trim().into(), known, asking: JoinSet::new() }
     }
