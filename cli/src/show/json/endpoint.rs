@@ -67,7 +67,7 @@ pub struct Trouble {
 pub struct Takeover {
     /// The endpoint's name.
     pub endpoint: String,
-    /// The node that would serve it, with healthy services and pages, and with a primary for each database; `null` if none would.
+    /// The node that would serve it, with healthy services and pages, a copy of the files, and a primary for each database; `null` if none would.
     pub by: Option<String>,
     /// Whether the application is stopped there, so that its health is only assumed.
     pub cold: bool,
