@@ -72,6 +72,13 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     }
     web1.run("systemctl stop lock")?;
     laptop.wait_for("stead status")?;
+
+    println!("only the holder's Redis has its log turned on");
+    web2.run("redis-cli config set appendonly yes; redis-cli config rewrite")?;
+    print!("{}", laptop.wait_for("{ stead status || true; } | grep 'web1 would start Redis with old data'")?);
+    stays_on_web2(&laptop, MOVE_BACK, "web1 cannot store queue")?;
+    web1.run("echo appendonly yes >> /etc/redis/redis.conf")?;
+    laptop.wait_for("stead status")?;
     laptop.enter("stead drain web2")?;
     visitor.wait_until_served()?;
     web1.run("runuser -u www-data -- sqlite3 /srv/notes/storage/main.db 'select * from last'")?;

@@ -3,12 +3,14 @@
 //! **Invariant.** Only the guard and `stead if-holder` start jobs, and both watch the permit themselves. A frozen agent can neither
 //! keep a job running nor start one late.
 
+mod command_line;
 mod drop_ins;
 pub mod guard;
 pub mod if_holder;
 mod place;
 mod programs;
 
+pub(crate) use command_line::CommandLine;
 pub(crate) use programs::stop_for_now;
 
 use std::collections::BTreeMap;

@@ -9,6 +9,7 @@ mod history;
 mod locks;
 mod patch;
 mod redis;
+mod redis_settings;
 mod shell;
 mod snapshot;
 mod spares;
@@ -227,7 +228,19 @@ impl Copying<'_> {
                 self.peers.entry(node).or_default().behind = Some(age);
             }
         }
-        Ok(self.seen(copy, &step, has_lost_log))
+        let mut seen = self.seen(copy, &step, has_lost_log);
+        if let Engine::Redis(redis) = &mut copy.database.engine
+            && copy.own.is_some()
+            && !seen.is_held
+            && let Some(wrong) = redis.wrong_setting(self.runtime)
+        {
+            seen.problem = Some(wrong.explain(&self.job.name));
+            if !has_lease {
+                // Files that Redis would not load are no copy, so no planned move comes here.
+                (seen.files, seen.behind_ms) = (0, BTreeMap::new());
+            }
+        }
+        Ok(seen)
     }
 
     /// With the log index of its plan. In an ordered move, the log names the successor while the holder still writes.

@@ -8,17 +8,20 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read as _, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use stead_proto::features::files::FilePath;
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::id::Name;
 use tokio::runtime::Runtime;
 
+use super::redis_settings::{PROGRAMS, loads_log};
 use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
 use crate::features::files::tree::{Tree, modified_unix_ms};
 use crate::features::files::watcher::Watcher;
-use crate::features::jobs;
+use crate::features::jobs::{self, CommandLine};
 
 pub(super) const NAME: &str = "redis";
 /// From Redis 7 on, the log is several files in this directory. A manifest names them.
@@ -29,6 +32,8 @@ const FILES_MAX: usize = 64;
 /// Redis may begin another file during a copy, or be started during a replacement.
 const ATTEMPTS_MAX: usize = 3;
 const MODE: u16 = 0o600;
+/// Asking systemd or Docker costs more than a snapshot.
+const COMMAND_KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(super) struct Redis {
     tree: Arc<Tree>,
@@ -36,6 +41,16 @@ pub(super) struct Redis {
     pub(super) job: Option<JobTarget>,
     /// The files as they were before the last copy. Empty if they must be copied again.
     copied: Vec<(FilePath, Stamp)>,
+    /// That of the job, and when it was asked for.
+    command: Option<CommandLine>,
+    asked_at: Option<Instant>,
+}
+
+/// Why Redis would start without the data in its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WrongSetting {
+    IgnoresLog,
+    IgnoresDump,
 }
 
 /// In the order of a snapshot. The log grows, so it comes last, and the blocks before it need not travel again.
@@ -48,7 +63,7 @@ enum Part {
 
 impl Redis {
     pub(super) const fn new(tree: Arc<Tree>, job: Option<JobTarget>) -> Self {
-        Self { tree, job, copied: Vec::new() }
+        Self { tree, job, copied: Vec::new(), command: None, asked_at: None }
     }
 
     /// Copies the files to `target`, unless Redis has written nothing since the last copy.
@@ -83,6 +98,23 @@ impl Redis {
             Err(io::Error::other("Redis runs here, and cannot be stopped"))
         } else {
             Ok(())
+        }
+    }
+
+    /// Compares the files with the settings that Redis would have at its next start.
+    pub(super) fn wrong_setting(&mut self, runtime: &Runtime) -> Option<WrongSetting> {
+        if self.asked_at.is_none_or(|at| at.elapsed() >= COMMAND_KEPT_FOR) {
+            self.asked_at = Some(Instant::now());
+            if let Some(command) = runtime.block_on(CommandLine::of(self.job.as_ref()?)) {
+                self.command = Some(command);
+            }
+        }
+        let files = self.list().ok().filter(|files| !files.is_empty())?;
+        let has_log = files.iter().any(|(path, _)| Part::of(path) != Some(Part::Dump));
+        match (has_log, loads_log(self.command.as_ref()?)?) {
+            (true, false) => Some(WrongSetting::IgnoresLog),
+            (false, true) => Some(WrongSetting::IgnoresDump),
+            (true, true) | (false, false) => None,
         }
     }
 
@@ -121,7 +153,7 @@ impl Redis {
     fn is_running(&self) -> bool {
         let is_here = |process: PathBuf| {
             let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
-            ["redis-server", "valkey-server"].contains(&name.trim_end())
+            PROGRAMS.contains(&name.trim_end())
                 && match fs::metadata(process.join("cwd")) {
                     Ok(directory) => self.tree.is_top(&directory),
                     Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
@@ -208,6 +240,20 @@ impl Redis {
             take(&path, &mut entry)?;
         }
         if paths.is_empty() { Err(refused()) } else { Ok(paths) }
+    }
+}
+
+impl WrongSetting {
+    /// Completes a sentence that begins with the server's name.
+    pub(super) fn explain(self, data: &Name) -> String {
+        match self {
+            Self::IgnoresLog => format!(
+                "would start Redis with old data: {data} has a log, but `appendonly` is off in its settings there. Turn it on there. If Redis no longer writes that log, delete it on the holder"
+            ),
+            Self::IgnoresDump => format!(
+                "would start Redis empty: {data} has no log, but `appendonly` is on in its settings there. Turn it off there, or run `CONFIG SET appendonly yes` on the holder"
+            ),
+        }
     }
 }
 
@@ -301,7 +347,7 @@ mod tests {
         for (files, is_loss) in cases {
             let directory = tempfile::tempdir().unwrap();
             for (name, unix_s) in files {
-                let written_at = std::time::UNIX_EPOCH + std::time::Duration::from_secs(*unix_s);
+                let written_at = std::time::UNIX_EPOCH + Duration::from_secs(*unix_s);
                 File::create(directory.path().join(name)).unwrap().set_modified(written_at).unwrap();
             }
             assert_eq!(redis(directory.path()).has_died_saving(5_000), is_loss, "{files:?}");
