@@ -179,10 +179,19 @@ impl Scanner {
     }
 
     fn problem(&self, job: &Job) -> Option<String> {
-        let disobeyed = self.obeyed.as_ref().err();
-        let what = format!("lost many files of {} at once", job.name);
-        let held = (self.brake.now.is_held && self.last.is_ok()).then(|| brake::held_text(job, &what));
-        disobeyed.map(|error| format!("cannot carry out the last `stead files` command: {error}")).or(held)
+        if let Err(error) = &self.obeyed {
+            return Some(format!("cannot carry out the last `stead files` command: {error}"));
+        }
+        if !self.brake.now.is_held {
+            return None;
+        }
+        let name = &job.name;
+        Some(match &self.last.as_ref().ok()?.link {
+            Some(link) => format!(
+                "has a link in place of the directory {link} in {name}, and copies nothing behind it. Put the directory back. Or give the target a [files.NAME], run `stead files accept {name}`, and make the link on each server"
+            ),
+            None => brake::held_text(job, &format!("lost many files of {name} at once")),
+        })
     }
 }
 

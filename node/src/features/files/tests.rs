@@ -406,6 +406,24 @@ fn a_mistake_with_many_files_is_held_until_it_is_rejected() {
 }
 
 #[test]
+fn files_behind_a_new_link_stay_on_the_peers_unless_they_have_only_moved_within_the_directory() {
+    for (target, is_held) in [("../volume", true), ("films", false)] {
+        let mut all = with_photos();
+        all[0].write("videos/1", "video");
+        settle(&mut all);
+        fs::rename(all[0].path("videos"), all[0].path(target)).unwrap();
+        symlink(target, all[0].path("videos")).unwrap();
+        settle(&mut all);
+        assert_eq!(all[0].replica.scan(Braking::On).unwrap().is_held, is_held, "{target}");
+        assert_eq!(all[1].path("videos/1").exists(), is_held, "{target}");
+
+        all[0].replica.scan(Braking::Off).unwrap();
+        settle(&mut all);
+        assert_eq!(all[0].files(), all[1].files(), "the operator has accepted it");
+    }
+}
+
+#[test]
 fn no_file_of_a_mass_deletion_is_passed_on_although_a_scan_sees_only_the_first_few() {
     let mut all = with_photos();
     let photos = all[0].files();

@@ -195,10 +195,11 @@ impl Tree {
             Walk { directories: Vec::from_iter(paths.is_none().then(Vec::new)), ..Walk::default() };
         let all =
             paths.into_iter().flat_map(|paths| paths.iter().filter(|path| !is_below(paths, path.as_bytes())));
-        for path in all.map(FilePath::as_bytes) {
-            let found = self.as_owner(|| self.full(path).symlink_metadata());
-            let added = found.map(|found| walk.add(path.into(), &found));
-            walk.note(path, added);
+        for path in all {
+            match self.about(path) {
+                Ok(found) => walk.add(path.as_bytes().into(), &found),
+                Err(error) => walk.note(path.as_bytes(), Err(error)),
+            }
         }
         while let Some(directory) = walk.directories.pop().filter(|_| walk.files.len() <= FILES_MAX) {
             let listed = self.as_owner(|| self.list(&directory, &mut walk, watcher));
@@ -332,6 +333,14 @@ impl Tree {
         Ok(Partial {
             file,
             staged: Staged { directory: self.root.clone(), name, is_installed: Cell::new(false) },
+        })
+    }
+
+    /// What lies behind a link is absent.
+    fn about(&self, path: &FilePath) -> io::Result<Metadata> {
+        self.as_owner(|| {
+            self.parent(path, open_directory)?;
+            self.full(path.as_bytes()).symlink_metadata()
         })
     }
 

@@ -114,6 +114,11 @@ impl Watcher {
 
 /// Whether one of `paths` is a directory above this one.
 pub(super) fn is_below(paths: &Paths, path: &[u8]) -> bool {
+    directories_above(path).any(|above| paths.contains(above))
+}
+
+/// The outermost first.
+pub(super) fn directories_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
-    ends.filter_map(|(end, _)| path.get(..end)).any(|above| paths.contains(above))
+    ends.filter_map(|(end, _)| path.get(..end))
 }

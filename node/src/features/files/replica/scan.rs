@@ -17,7 +17,7 @@ use crate::features::files::SQLITE_MAGIC;
 use crate::features::files::index::Index;
 use crate::features::files::messages::CHUNK_BYTES;
 use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
-use crate::features::files::watcher::{Paths, Watcher, is_below};
+use crate::features::files::watcher::{Paths, Watcher, directories_above, is_below};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
@@ -46,6 +46,8 @@ pub(in crate::features::files) struct Scan {
     /// If it has looked at everything: the time that this takes even if nothing has changed.
     pub(in crate::features::files) cost: Option<Duration>,
     pub(in crate::features::files) is_held: bool,
+    /// A link in the place of a directory, if that is why a change is held.
+    pub(in crate::features::files) link: Option<FilePath>,
 }
 
 /// What is at a path.
@@ -105,7 +107,9 @@ impl Replica {
         self.inner_mut().skipped.retain(is_unseen);
         self.inner_mut().skipped.extend(walk.skipped);
         let mut failure = walk.failure.or(self.examine(tree, doubtful, &mut lost));
-        let losses = self.judge(&lost, braking, tree.marked_unix_ms());
+        let link = if braking == Braking::Off { None } else { self.link_above(&lost) };
+        let losses =
+            if link.is_some() { Losses::Hold } else { self.judge(&lost, braking, tree.marked_unix_ms()) };
         let is_changed = paths.is_some_and(|paths| !paths.is_empty());
         if losses == Losses::PassOn {
             let is_confirmed =
@@ -122,7 +126,7 @@ impl Replica {
         }
         inner.lost = lost;
         let skipped = inner.skipped.len().try_into().unwrap_or(u32::MAX);
-        Ok(Scan { skipped, failure, cost, is_held: losses == Losses::Hold })
+        Ok(Scan { skipped, failure, cost, is_held: losses == Losses::Hold, link })
     }
 
     /// `None` unless it is enough to look at the changed and the lost paths.
@@ -228,6 +232,22 @@ impl Replica {
         failure
     }
 
+    /// The application may still have lost files by a link, so the peers must keep them, however few they are.
+    fn link_above(&self, lost: &Lost) -> Option<FilePath> {
+        let Inner { index, skipped, .. } = &*self.inner();
+        let mut present = None;
+        for path in lost.keys() {
+            let Some(link) = directories_above(path.as_bytes()).find(|above| skipped.contains(*above)) else {
+                continue;
+            };
+            let present = present.get_or_insert_with(|| present_hashes(index, lost));
+            if index.hash_of(path).is_some_and(|hash| !present.contains(&hash)) {
+                return FilePath::try_from(link.to_vec()).ok();
+            }
+        }
+        None
+    }
+
     /// A file that was moved is not lost, and one that has only just come may be a task of a queue.
     fn judge(&self, lost: &Lost, braking: Braking, shared_unix_ms: u64) -> Losses {
         let (now, inner) = (clock::unix_ms(), &mut *self.inner_mut());
@@ -235,8 +255,7 @@ impl Replica {
             return inner.turnover.judge(Losses::PassOn, false, now);
         }
         let all = Vec::from_iter(inner.index.contents());
-        let present = all.iter().filter(|(path, _)| !lost.contains_key(*path));
-        let present = BTreeSet::from_iter(present.map(|(_, content)| content.hash));
+        let present = present_hashes(&inner.index, lost);
         // With whether there are more than at the last scan.
         let judge = |files: &[(&FilePath, &Content)]| {
             let count = |paths: &Lost| {
@@ -320,6 +339,10 @@ impl Replica {
         let mode = mode_of(&found);
         Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
     }
+}
+
+fn present_hashes(index: &Index, lost: &Lost) -> BTreeSet<[u8; 32]> {
+    index.contents().filter(|(path, _)| !lost.contains_key(*path)).map(|(_, content)| content.hash).collect()
 }
 
 /// As after the restore of an old image or backup.
