@@ -20,6 +20,7 @@ use super::snapshot::{Hash, Look, Snapshot};
 use super::spares::{Spares, is_unread};
 use crate::base::disk::read_json;
 use crate::base::{clock, replace};
+use crate::features::files::tree::modified_unix_ms;
 
 const VERSIONS: &str = "versions.json";
 const LASTING_ROWS: &str = "lasting-rows.json";
@@ -35,6 +36,8 @@ pub(super) struct LocalCopy {
     /// For the versions of the snapshot, and for the history.
     home: PathBuf,
     pub(super) own: Option<(Version, Arc<Snapshot>)>,
+    /// When this server has made or taken it. The history must not go by a time that a peer chooses.
+    own_since_unix_ms: u64,
     /// The application's file, if it differs from that.
     changed: Option<Snapshot>,
     pub(super) live: Live,
@@ -66,12 +69,14 @@ impl LocalCopy {
         });
         // Without a snapshot, the counts may be those of another database.
         let lasting = if own.is_some() { read_json(&home.join(LASTING_ROWS)) } else { None };
+        let own_since_unix_ms = home.join(VERSIONS).metadata().map_or(0, |file| modified_unix_ms(&file));
         let mut spares = Spares::default();
         spares.clear(&database);
         Self {
             database,
             home,
             own,
+            own_since_unix_ms,
             changed: None,
             live: Live::Missing,
             changed_since: None,
@@ -237,10 +242,10 @@ impl LocalCopy {
 
     /// Puts the last kept state from before that time in the place of the own snapshot, which must be the application's.
     pub(super) fn restore(&mut self, runtime: &Runtime, unix_ms: u64) -> io::Result<FilesAnswer> {
-        let (history, Some((version, own))) = (self.history(), &self.own) else {
+        let (history, Some((_, own))) = (self.history(), &self.own) else {
             return Ok(FilesAnswer::Done);
         };
-        let (times, since) = (history.times(), version.unix_ms());
+        let (times, since) = (history.times(), self.own_since_unix_ms);
         if since <= unix_ms {
             return Ok(FilesAnswer::Done);
         }
@@ -366,8 +371,8 @@ impl LocalCopy {
     }
 
     fn begin_to_keep_own(&mut self) {
-        if let Some((version, own)) = &self.own {
-            self.keeper.begin(self.history(), own.clone(), version.unix_ms());
+        if let Some((_, own)) = &self.own {
+            self.keeper.begin(self.history(), own.clone(), self.own_since_unix_ms);
         }
     }
 
@@ -413,6 +418,7 @@ impl LocalCopy {
         (self.rows_min, self.rows_at_risk) = (0, None);
         self.database.tree.rename(&self.database.beside(which), &self.database.beside(Beside::Snapshot))?;
         (self.own, self.contents.0) = (Some((version, snapshot.into())), None);
+        self.own_since_unix_ms = clock::unix_ms();
         Ok(())
     }
 }

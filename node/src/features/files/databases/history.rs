@@ -1,4 +1,4 @@
-//! Earlier states of a database, where only root can change them. Each is named by the time at which it began.
+//! Earlier states of a database, where only root can change them. Each is named by the time at which it began on this server.
 
 use std::fs::{self, File};
 use std::io::{self, Seek as _};

@@ -399,6 +399,26 @@ fn wrong_pages_of_a_peer_are_refused() {
     assert_eq!(other.run("select count(*) from notes"), "1");
 }
 
+#[needs("sqlite3")]
+#[test]
+fn false_times_of_a_peer_neither_fill_the_history_nor_get_its_state_restored() {
+    let (mut hostile, mut other) = pair(&format!("{TABLES}; {ONE_ROW}"));
+    let before_unix_ms = crate::base::clock::unix_ms();
+    for false_unix_ms in [2 * before_unix_ms, before_unix_ms - 1, 1] {
+        hostile.run(ONE_ROW);
+        hostile.settle();
+        if let Some((version, _)) = &mut hostile.offer.lock().own {
+            version.changes.insert(version.author, false_unix_ms);
+        }
+        other.take(&hostile);
+        other.copy.wait_for_threads();
+    }
+    assert_eq!(fs::read_dir(other.path("home/history")).unwrap().count(), 1);
+    other.restart_agent();
+    other.copy.restore(&other.runtime, before_unix_ms).unwrap();
+    assert_eq!(other.run("select count(*) from notes"), "1");
+}
+
 /// Both have the database that `sql` makes.
 fn pair(sql: &str) -> (Server, Server) {
     let (mut holder, mut other) = (Server::new(), Server::new());
