@@ -3,8 +3,10 @@
 //! **Invariant.** A peer beyond its quota holds up no other. The first filling of a directory is neither limited nor recorded, because
 //! those files are not that peer's changes.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -14,6 +16,7 @@ use stead_proto::id::NodeId;
 
 use super::journal::{Journal, Line};
 use super::trash::{Trash, make_directory};
+use super::watcher::directories_above;
 use crate::base::clock;
 use crate::base::disk::total_and_free_bytes;
 
@@ -79,6 +82,7 @@ impl Receiver {
         let freed_bytes = old.filter(|_| !line.is_first).map_or(0, |old| old.bytes);
         line.cost_bytes =
             new.map_or(0, |new| new.bytes.saturating_sub(freed_bytes)).saturating_add(CHANGE_BYTES);
+        line.cost_bytes = line.cost_bytes.saturating_add(bytes_of_new_directories(directory, path));
         let quota_bytes =
             self.rules.quota_bytes(total_and_free_bytes(directory).map_or(u64::MAX, |[total, _]| total));
         if new.is_some() && !is_filling && used_bytes.saturating_add(line.cost_bytes) > quota_bytes {
@@ -102,4 +106,12 @@ impl Receiver {
     fn journal(&self) -> MutexGuard<'_, Journal> {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// One empty file can bring 500 directories with it.
+fn bytes_of_new_directories(top: &Path, path: &FilePath) -> u64 {
+    let is_directory = |inner: &&[u8]| {
+        top.join(OsStr::from_bytes(inner)).symlink_metadata().is_ok_and(|found| found.is_dir())
+    };
+    directories_above(path.as_bytes()).skip_while(is_directory).map(|_| CHANGE_BYTES).sum()
 }

@@ -366,6 +366,20 @@ fn a_peer_beyond_its_quota_is_paused_also_after_a_restart_and_another_is_not() {
 }
 
 #[test]
+fn the_directories_that_a_file_brings_count_for_the_quota() {
+    let top = tempfile::tempdir().unwrap();
+    let intake = Intake { quota_mb: Some(1), ..Intake::default() };
+    let receiver = super::intake::Receiver::new(intake, &top.path().join("agent"));
+    let directories = "d/".repeat(300);
+    let path = FilePath::try_from(format!("{directories}empty").into_bytes()).unwrap();
+    let empty = Content { hash: [0; 32], bytes: 0, mode: 0o644, modified_unix_ms: 0 };
+    let is_admitted = || receiver.admit(id(1), top.path(), &path, [None, Some(empty)]).is_ok();
+    assert!(!is_admitted());
+    fs::create_dir_all(top.path().join(directories)).unwrap();
+    assert!(is_admitted());
+}
+
+#[test]
 fn a_directory_that_has_vanished_is_filled_again_and_deletes_nothing() {
     let mut all = servers::<2>();
     all[0].write("a", "1");
