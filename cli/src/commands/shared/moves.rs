@@ -121,7 +121,7 @@ impl Move {
     pub(crate) fn called_off(&self, why: &str) -> Failure {
         let endpoint = &self.endpoint;
         Failure::Failed(format!(
-            "the move of {endpoint} was called off, so that no data is lost: {why}. It stays where it was. {}",
+            "the move of {endpoint} was called off: {why}. It stays where it was. {}",
             self.advice()
         ))
     }
