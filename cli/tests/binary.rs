@@ -44,15 +44,7 @@ fn all_errors_of_a_site_are_reported_without_a_mesh() {
     fs::write(here.path().join("site.toml"), BROKEN).unwrap();
     let told = stead(here.path(), &["apply", "site.toml"]);
     assert_eq!(told.status.code(), Some(2));
-    let lines: Vec<String> = err(&told).lines().map(String::from).collect();
-    let starts = [
-        "site.toml:1: service.web.check: is missing",
-        "site.toml:2: service.web.chekc: unknown key; did you mean `check`?",
-        "site.toml:5: endpoint.www.address: \"x\" is not a valid address",
-        "site.toml:7: endpoint.www.services: nobody defines the service wbe",
-    ];
-    assert_eq!(lines.len(), starts.len(), "{lines:#?}");
-    assert!(lines.iter().zip(starts).all(|(line, start)| line.starts_with(start)), "{lines:#?}");
+    insta::assert_snapshot!(err(&told));
 }
 
 #[test]
@@ -69,7 +61,9 @@ fn every_example_site_passes_the_check_without_a_mesh() {
         }
         let told = stead(here.path(), &["apply", file.to_str().unwrap(), "--check"]);
         assert_eq!(told.status.code(), Some(0), "{}", err(&told));
-        assert!(out(&told).starts_with("The file is valid."), "{}", out(&told));
+        insta::allow_duplicates! {
+            insta::assert_snapshot!(out(&told).split('.').next().unwrap(), @"The file is valid");
+        }
     }
 }
 
@@ -98,7 +92,7 @@ fn init_writes_valid_files_and_never_overwrites_them() {
     let key = fs::read(here.path().join("out/a/node.key")).unwrap();
     let again = stead(here.path(), &init);
     assert_eq!(again.status.code(), Some(2));
-    assert!(err(&again).contains("never overwritten"));
+    insta::assert_snapshot!(err(&again));
     assert_eq!(fs::read(here.path().join("out/a/node.key")).unwrap(), key);
 }
 
@@ -110,7 +104,7 @@ fn every_operator_gets_a_key_and_one_of_them_is_an_admin() {
     };
     let none = init(&["--operator", "bob=viewer", "out"]);
     assert_eq!(none.status.code(), Some(2));
-    assert!(err(&none).contains("no operator is an admin"), "{}", err(&none));
+    insta::assert_snapshot!(err(&none));
     assert!(init(&["--operator", "ann", "--operator", "bob=viewer", "out"]).status.success());
     for directory in ["operator", "operator-bob"] {
         assert!(here.path().join("out").join(directory).join("operator.key").is_file(), "{directory}");
@@ -143,7 +137,7 @@ fn an_invalid_context_is_reported_with_its_file() {
     fs::write(here.path().join("other.toml"), "").unwrap();
     let named = stead(here.path(), &["status", "--context", "other.toml"]);
     assert_eq!(named.status.code(), Some(2));
-    assert!(err(&named).contains("other.toml:1: cluster: is missing"), "{}", err(&named));
+    insta::assert_snapshot!(err(&named));
 }
 
 #[test]
@@ -195,13 +189,12 @@ fn an_agent_that_fails_again_and_again_waits_before_it_ends_and_a_signal_ends_th
     let ended = |child: Child| child.wait_with_output().unwrap();
     let first = ended(start());
     assert_eq!(first.status.code(), Some(2));
-    assert!(!err(&first).contains("next start"), "{}", err(&first));
     let second = ended(start());
-    assert!(err(&second).ends_with("the next start is in 1 s.\n"), "{}", err(&second));
+    insta::assert_snapshot!(err(&second).strip_prefix(&err(&first)).unwrap());
     fs::write(here.path().join("next-wait"), "60").unwrap();
     let mut third = start();
     let mut says = BufReader::new(third.stderr.take().unwrap()).lines().map_while(Result::ok);
-    assert!(says.any(|line| line.contains("the next start is in 60 s")));
+    assert!(says.any(|line| line.contains(" 60 s")));
     let pid = i32::try_from(third.id()).unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
     assert_eq!(ended(third).status.code(), Some(2));

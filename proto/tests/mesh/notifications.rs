@@ -45,6 +45,12 @@ fn arrived(world: &World) -> Vec<&Notification> {
     world.outside.notices.iter().filter(|(.., arrived, _)| *arrived).map(|(.., notice)| notice).collect()
 }
 
+/// The wording of all that has arrived.
+fn transcript(world: &World) -> String {
+    let all = arrived(world).into_iter().map(|notice| format!("# {}\n{}", notice.title, notice.text));
+    all.collect::<Vec<_>>().join("\n")
+}
+
 fn count_texts(world: &World, words: &str) -> usize {
     arrived(world).iter().filter(|notice| notice.text.contains(words)).count()
 }
@@ -58,7 +64,6 @@ fn lines_about(world: &World, words: &str) -> usize {
 #[test]
 fn the_loss_of_the_holder_and_its_return_are_one_notification_and_one_all_clear() {
     let (mut world, holder) = with_recipient();
-    let name = world.state_at(world.log.len()).name_of(holder);
     world.crash(holder);
     world.run_ms(MINUTES_10);
     world.boot(holder);
@@ -66,20 +71,7 @@ fn the_loss_of_the_holder_and_its_return_are_one_notification_and_one_all_clear(
     world.run_ms(2 * MINUTES_10);
 
     let [first, last] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
-    assert!(
-        first.title.starts_with("the site was down for ")
-            && first.title.ends_with(&format!("node {name} lost")),
-        "{first:?}"
-    );
-    for words in [
-        "Began: 1970-01-01 00:",
-        "Visitors: the site is up.",
-        &format!("stead: moved www from {name}"),
-        "You: act if",
-    ] {
-        assert!(first.text.contains(words), "{words}: {first:?}");
-    }
-    assert!(last.title.starts_with("all clear: ") && last.text.contains("You: nothing to do."), "{last:?}");
+    insta::assert_snapshot!(transcript(&world));
     assert_eq!([first.urgent, last.urgent], [false; 2], "visitors have waited for less than a second");
 }
 
@@ -94,8 +86,9 @@ fn an_outage_is_urgent_within_half_a_minute_and_its_all_clear_has_its_length() {
     world.run_ms(MINUTES_10);
 
     let [_, last] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
-    let seconds = (87..=93).find(|seconds| last.text.contains(&format!("It was down for {seconds} s.")));
-    assert!(!last.urgent && last.title.starts_with("all clear: ") && seconds.is_some(), "{last:?}");
+    assert!(!last.urgent, "{last:?}");
+    assert!((87..=93).any(|seconds| last.title.contains(&format!(" {seconds} s"))), "{last:?}");
+    insta::assert_snapshot!(transcript(&world));
 }
 
 #[test]
@@ -141,8 +134,8 @@ fn a_reboot_of_all_servers_is_one_notification_with_the_time_in_which_none_ran()
     world.run_ms(MINUTES_10);
 
     let [only] = &arrived(&world)[..] else { panic!("{:#?}", arrived(&world)) };
-    assert!(only.urgent && only.title.starts_with("the site was down for 6"), "{only:?}");
-    assert!(only.title.contains("no majority"), "{only:?}");
+    assert!(only.urgent, "{only:?}");
+    insta::assert_snapshot!(transcript(&world));
 }
 
 #[test]
@@ -158,7 +151,7 @@ fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
     world.run_ms(60_000);
     let told = titles(&world);
     assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[1].starts_with(&format!("all clear: node {name} lost; over after ")), "{told:?}");
+    insta::assert_snapshot!(told[1]);
     world.run_ms(2 * MINUTES_10);
     assert_eq!(titles(&world).len(), 2, "no further notification is expected");
 }
@@ -183,7 +176,7 @@ fn a_short_incident_causes_one_notification() {
     world.service(holder, false);
     world.run_ms(60_000);
     let [only] = &arrived(&world)[..] else { panic!("{:?}", titles(&world)) };
-    assert!(only.text.contains("stead: moved www from"), "{only:?}");
+    insta::assert_snapshot!(only.text);
 }
 
 #[test]
@@ -205,13 +198,12 @@ fn every_outage_is_sent_however_soon_after_the_last() {
     for outages in 1..=3 {
         (1..=3).for_each(|id| world.service(NodeId(id), false));
         world.run_ms(40_000);
-        let begun = titles(&world)
-            .into_iter()
-            .filter(|title| title.contains("error page") && title.starts_with("the site is down"));
+        let begun = arrived(&world).into_iter().filter(|notice| notice.urgent);
         assert_eq!(begun.count(), outages, "{:?}", titles(&world));
         (1..=3).for_each(|id| world.service(NodeId(id), true));
         world.run_ms(40_000);
     }
+    insta::assert_snapshot!(titles(&world).join("\n"));
 }
 
 #[test]
@@ -285,7 +277,7 @@ fn repeated_incidents_are_batched() {
     let (told, arrived) = (titles(&world), world.outside.notices.len());
     assert!(arrived <= 10, "{arrived} notifications in half an hour: {told:?}");
     world.run_ms(MINUTES_10);
-    assert!(titles(&world).last().unwrap().contains("the last of"), "{:?}", titles(&world));
+    insta::assert_snapshot!(titles(&world).last().unwrap());
 }
 
 #[test]
@@ -333,6 +325,7 @@ fn the_last_of_three_servers_says_once_that_it_has_no_majority() {
     world.run_ms(50_000);
     assert_eq!(titles(&world), [""; 0]);
     world.run_ms(120_000);
-    assert_eq!(titles(&world), [format!("the site may be offline: n{} has no majority", last.0)]);
+    assert_eq!(titles(&world).len(), 1);
+    insta::assert_snapshot!(transcript(&world));
     assert!(world.node(last).unserved_ms > 165_000, "its history has the outage");
 }

@@ -146,7 +146,7 @@ fn the_mode_ends_before_a_voter_leaves_and_begins_again_when_it_returns() {
 
 #[test]
 fn a_voter_that_serves_alone_notifies_once_without_a_leader() {
-    let (mut world, holder, other) = two();
+    let (mut world, holder, _) = two();
     name_recipient(&mut world, "me");
     world.run_ms(1_000);
     world.outside.notices.clear();
@@ -155,7 +155,7 @@ fn a_voter_that_serves_alone_notifies_once_without_a_leader() {
     world.run_ms(125_000);
     world.outside.notices_fail = false;
     world.run_ms(300_000);
-    assert_eq!(titles(&world), [format!("n{} serves alone: n{} does not answer", other.0, holder.0)]);
+    insta::assert_snapshot!(titles(&world).join("\n"));
 }
 
 #[test]
