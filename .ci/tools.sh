@@ -14,6 +14,8 @@ packages=(
 
 # With STEAD_TEST_ALL, a test whose prerequisite is missing fails. A single build gains nothing from being incremental.
 export STEAD_TEST_ALL=1 CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} DEBIAN_FRONTEND=noninteractive
+# Line tables take time to compile and to link. Without them, a panic still names its line, and a backtrace its functions.
+export CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
 
 # Fails now if root or disk space is missing, instead of in the middle of the tests. Usage: machine GIB
 machine() {
