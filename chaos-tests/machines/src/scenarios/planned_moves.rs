@@ -79,6 +79,13 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     stays_on_web2(&laptop, MOVE_BACK, "web1 cannot store queue")?;
     web1.run("echo appendonly yes >> /etc/redis/redis.conf")?;
     laptop.wait_for("stead status")?;
+
+    println!("the holder's Redis leaves an old log behind");
+    web2.run("redis-cli config set appendonly no; redis-cli config rewrite")?;
+    laptop.wait_for("{ stead status || true; } | grep 'web2 would start Redis with old data'")?;
+    stays_on_web2(&laptop, MOVE_BACK, "the holder cannot read queue")?;
+    web2.run("redis-cli config set appendonly yes; redis-cli config rewrite")?;
+    laptop.wait_for("stead status")?;
     laptop.enter("stead drain web2")?;
     visitor.wait_until_served()?;
     web1.run("runuser -u www-data -- sqlite3 /srv/notes/storage/main.db 'select * from last'")?;

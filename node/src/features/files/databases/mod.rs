@@ -235,10 +235,9 @@ impl Copying<'_> {
             && let Some(wrong) = redis.wrong_setting(self.runtime)
         {
             seen.problem = Some(wrong.explain(&self.job.name));
-            if !has_lease {
-                // Files that Redis would not load are no copy, so no planned move comes here.
-                (seen.files, seen.behind_ms) = (0, BTreeMap::new());
-            }
+            // Files that Redis would not load are no copy, so no planned move comes here. Nor does one leave: the successor would
+            // load a log that this Redis may not write.
+            (seen.files, seen.behind_ms) = (0, BTreeMap::new());
         }
         Ok(seen)
     }

@@ -248,7 +248,7 @@ impl WrongSetting {
     pub(super) fn explain(self, data: &Name) -> String {
         match self {
             Self::IgnoresLog => format!(
-                "would start Redis with old data: {data} has a log, but `appendonly` is off in its settings there. Turn it on there. If Redis no longer writes that log, delete it on the holder"
+                "would start Redis with old data: {data} has a log, but `appendonly` is off in its settings there. First run `CONFIG SET appendonly yes` on the holder, then turn it on in the settings of each server"
             ),
             Self::IgnoresDump => format!(
                 "would start Redis empty: {data} has no log, but `appendonly` is on in its settings there. Turn it off there, or run `CONFIG SET appendonly yes` on the holder"
