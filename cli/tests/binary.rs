@@ -32,7 +32,7 @@ fn help_is_no_failure_and_a_wrong_word_is_bad_usage() {
     let here = tempfile::tempdir().unwrap();
     let help = stead(here.path(), &["--help"]);
     assert_eq!(help.status.code(), Some(0));
-    assert!(out(&help).contains("Exit codes:"));
+    insta::assert_snapshot!(out(&help).rsplit("\n\n").next().unwrap());
     let wrong = stead(here.path(), &["staus"]);
     assert_eq!(wrong.status.code(), Some(2));
     assert!(err(&wrong).contains("status"), "the nearest command: {}", err(&wrong));
@@ -171,7 +171,9 @@ fn completions_and_manual_pages_come_from_the_arguments() {
     }
     assert!(stead(here.path(), &["man", "pages"]).status.success());
     let page = |name: &str| fs::read_to_string(here.path().join("pages").join(name)).unwrap();
-    assert!(page("stead.1").contains("Exit codes"));
+    let help = out(&stead(here.path(), &["--help"]));
+    let exit_codes = help.lines().last().unwrap();
+    assert!(page("stead.1").contains(exit_codes), "{exit_codes}");
     assert!(page("stead-site-rollback.1").contains("earlier version"));
     assert!(page("stead-doctor.1").contains("stead doctor"));
     assert!(page("stead-syn.1").contains("watch"));

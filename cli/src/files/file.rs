@@ -93,6 +93,6 @@ mod tests {
         assert_eq!(line, 2);
         assert!(text.contains("Latin-1") && text.contains("UTF-8"));
         assert!(decode(b"\xff\xfe\0\0#\0\0\0").unwrap_err().1.contains("UTF-32"));
-        assert!(decode(b"\xff\xfe#").unwrap_err().1.contains("damaged"));
+        insta::assert_snapshot!(decode(b"\xff\xfe#").unwrap_err().1);
     }
 }

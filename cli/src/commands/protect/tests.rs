@@ -209,7 +209,7 @@ fn a_new_standby_gets_only_the_paths_that_the_site_names() {
 
 #[test]
 fn a_broken_answer_is_refused_without_showing_its_secrets() {
-    assert!(Survey::parse("system\tdebian 13\tx86_64\t9\n").unwrap_err().to_string().contains("incomplete"));
+    insta::assert_snapshot!(Survey::parse("system\tdebian 13\tx86_64\t9\n").unwrap_err());
     assert!(
         !Survey::parse("container\t{\"PASSWORD=secret\nend\n").unwrap_err().to_string().contains("secret")
     );

@@ -234,13 +234,7 @@ mod tests {
             root.get("address");
             root.get("ports");
         });
-        assert_eq!(
-            problems,
-            [
-                "t.toml:1: adress: unknown key; did you mean `address`?",
-                "t.toml:2: zzz: unknown key; expected one of: address, ports"
-            ]
-        );
+        insta::assert_snapshot!(problems.join("\n"));
     }
 
     #[test]
@@ -251,7 +245,7 @@ mod tests {
         });
         assert_eq!(problems.len(), 2, "{problems:?}");
         assert!(problems[0].starts_with("t.toml:1: invalid TOML:"), "{problems:?}");
-        assert_eq!(problems[1], "t.toml:2: b: expected true or false, got 5");
+        insta::assert_snapshot!(problems[1], @"t.toml:2: b: expected true or false, got 5");
     }
 
     #[test]

@@ -295,17 +295,17 @@ mod tests {
             );
             assert_eq!(SiteFile::parse("site.toml", &write(&site)).unwrap().site, site);
         }
-        for (start, more, wanted) in [
-            (domain, "serve = 'both'", "write \"one\" or \"all\""),
-            (domain, "forward = false\nserve = 'all'", "serve: needs forwarding"),
-            (domain, "proxy_protocol = { 443 = 9443 }", "443 is not in `ports`"),
-            (domain, "proxy_protocol = { 80 = 80 }", "without a header"),
-            (domain, "proxy_protocol = { http = 8080 }", "expected a public port"),
-            ("[endpoint.a]\naddress = '192.0.2.1'\nports = [80]\n", "forward = true", "moved only by `dns`"),
-        ] {
-            let told = problems(&format!("{start}{more}"));
-            assert!(told.contains(wanted) && told.lines().count() == 1, "{told}");
-        }
+        let wrong = [
+            (domain, "serve = 'both'"),
+            (domain, "forward = false\nserve = 'all'"),
+            (domain, "proxy_protocol = { 443 = 9443 }"),
+            (domain, "proxy_protocol = { 80 = 80 }"),
+            (domain, "proxy_protocol = { http = 8080 }"),
+            ("[endpoint.a]\naddress = '192.0.2.1'\nports = [80]\n", "forward = true"),
+        ];
+        let told = wrong.map(|(start, more)| problems(&format!("{start}{more}")));
+        assert!(told.iter().all(|text| text.lines().count() == 1), "{told:?}");
+        insta::assert_snapshot!(told.join("\n"));
     }
 
     #[test]
