@@ -71,6 +71,11 @@ fn lines(got: &Received) -> impl Iterator<Item = &str> {
     got.text.lines().filter(|line| line.starts_with("- "))
 }
 
+/// The numbers of the incidents that a notification lists.
+fn incidents(got: &Received) -> impl Iterator<Item = &str> {
+    got.text.lines().filter_map(|line| line.rsplit_once("(incident ")?.1.strip_suffix(')'))
+}
+
 /// The event lines that were sent more than once.
 fn twice(all: &[Received]) -> BTreeSet<&str> {
     let mut said = BTreeSet::new();
@@ -115,9 +120,12 @@ fn after_a_leader_crash_a_notification_is_delivered_once_or_twice() {
     for times in [times(&hooked), times(&mailed)] {
         assert!(times.values().all(|count| *count <= 2), "{times:?}");
     }
-    // Only the notification in flight arrived twice, with the same lines: alone, or with another if the dead
-    // leader was also the holder.
-    assert_eq!(twice(&hooked), lines(&first).collect(), "{hooked:#?}");
+    // Only the notification in flight arrived twice, with each of its incidents. If the dead leader was also the
+    // holder, there are so many that each gets only its last line.
+    assert!(twice(&hooked).is_subset(&lines(&first).collect()), "{hooked:#?}");
+    let again: BTreeSet<&str> = hooked[before + 1..].iter().flat_map(incidents).collect();
+    let in_flight: BTreeSet<&str> = incidents(&first).collect();
+    assert!(!in_flight.is_empty() && in_flight.is_subset(&again), "{hooked:#?}");
 
     // A third leader reads from the log what was already delivered.
     scene.stage.start_site(holder).unwrap();
