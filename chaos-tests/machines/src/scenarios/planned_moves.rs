@@ -58,10 +58,20 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     web1.run(FILL)?;
     laptop.enter("stead move www --to web2")?;
     laptop.wait_for("[ $(ssh web2 redis-cli dbsize) = 101 ] && stead status")?;
+    laptop.wait_for("ssh web1 systemctl show redis-server | grep -x TimeoutStopUSec=3s")?;
 
     println!("Redis is killed while it saves");
     web2.run(KILL_DURING_SAVE)?;
-    stays_on_web2(&laptop, MOVE_BACK, "killed while it saved")?;
+    stays_on_web2(&laptop, MOVE_BACK, "ended without saving")?;
+    laptop.wait_for("stead status")?;
+
+    println!("Redis ends without a dump");
+    web2.run("redis-cli config set save ''")?;
+    stays_on_web2(&laptop, MOVE_BACK, "ended without saving")?;
+    web2.run("echo 'save \"\"' >> /etc/redis/redis.conf")?;
+    laptop.wait_for("{ stead status || true; } | grep 'web2 would stop Redis without saving'")?;
+    stays_on_web2(&laptop, MOVE_BACK, "the holder cannot read queue")?;
+    web2.run("echo 'save 3600 1' >> /etc/redis/redis.conf")?;
     laptop.wait_for("stead status")?;
 
     println!("the standby cannot take the last changes");

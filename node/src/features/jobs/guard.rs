@@ -70,12 +70,13 @@ pub async fn run(directory: &Path) -> io::Result<()> {
 /// Stops the jobs after the guard has ended.
 ///
 /// # Errors
-/// If they could be started again.
+/// If they could be started again, or a unit has not got its own timeout back.
 pub async fn stop(directory: &Path) -> io::Result<()> {
     let place = Place(directory.into());
     let removed = remove(&place.marker());
-    place.programs().stop().await;
-    removed
+    let programs = place.programs();
+    programs.stop().await;
+    removed.and(programs.restore_timeouts().await)
 }
 
 pub(super) async fn is_running(place: &Place) -> io::Result<bool> {

@@ -9,6 +9,7 @@ pub mod guard;
 pub mod if_holder;
 mod place;
 mod programs;
+mod stop_timeouts;
 
 pub(crate) use command_line::CommandLine;
 pub(crate) use programs::stop_for_now;
@@ -122,17 +123,17 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
 
 /// The orders have not changed for `age`.
 async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced, age: Duration) -> BTreeMap<Name, JobsSeen> {
-    let (mut found, mut wanted) = (BTreeMap::new(), BTreeMap::new());
+    let (mut found, mut markers) = (BTreeMap::new(), BTreeMap::new());
     for (endpoint, order) in orders {
         let place = Place::new(root, endpoint.as_str());
         let (seen, programs) = keep(&place, order, site, endpoint).await;
         if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {
             programs.kill().await;
         }
-        wanted.extend(drop_ins::of(&programs, &place.marker()));
+        markers.extend(programs.all_units().map(|unit| (unit.clone(), place.marker())));
         found.insert(endpoint.clone(), seen);
     }
-    if let Err(error) = drop_ins::keep(root, wanted).await {
+    if let Err(error) = drop_ins::keep(root, &markers).await {
         let problem = bounded_text(&format!("cannot keep it from starting at the next boot: {error}"));
         for (endpoint, seen) in &mut found {
             seen.problems.extend(site.jobs_of(endpoint).map(|(name, _)| (name.clone(), problem.clone())));

@@ -10,6 +10,7 @@ use stead_proto::features::jobs::spec::JobTarget;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
+use super::stop_timeouts;
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -42,10 +43,6 @@ impl Programs {
 
     pub(super) fn all_units(&self) -> impl Iterator<Item = &String> {
         self.units.iter().chain(&self.triggered)
-    }
-
-    pub(super) fn is_store(&self, name: &String) -> bool {
-        self.stores.contains(name)
     }
 
     /// A job that was added is then left to save, instead of being killed.
@@ -109,8 +106,18 @@ impl Programs {
         };
         tokio::join!(others.ask_units_to_stop(), join_all(others.containers.iter().map(stop_container)));
         others.ended().await;
+        // If this fails and the store is killed, the move is called off.
+        join_all(stores.units.iter().map(|unit| stop_timeouts::lift(unit))).await;
         stores.ask_to_stop().await;
         stores.ended().await;
+    }
+
+    /// Undoes what [`Self::finish`] has set.
+    pub(super) async fn restore_timeouts(&self) -> io::Result<()> {
+        for unit in &self.units {
+            stop_timeouts::restore(unit).await?;
+        }
+        Ok(())
     }
 
     /// For a store that has had its time.
@@ -121,8 +128,9 @@ impl Programs {
     /// The stores, and all others.
     fn split(&self) -> (Self, Self) {
         let part = |is_store| {
-            let of =
-                |all: &[String]| all.iter().filter(|name| self.is_store(name) == is_store).cloned().collect();
+            let of = |all: &[String]| {
+                all.iter().filter(|name| self.stores.contains(name) == is_store).cloned().collect()
+            };
             let (units, triggered, containers) = (of(&self.units), of(&self.triggered), of(&self.containers));
             Self { units, triggered, containers, stores: Vec::new() }
         };

@@ -61,7 +61,7 @@ impl Obstacle {
             }
             Self::JobsRun => format!("a job did not stop, and could still write to {data}"),
             Self::NotSaved => format!(
-                "Redis was killed while it saved {data}, and has lost its changes since the save before. See its log, and check the free memory"
+                "Redis ended without saving {data}, and has lost its changes since the save before. See its log, and check the free memory and its setting `save`"
             ),
             Self::NoCopy => format!("{to} has no copy of {data}. Add it to `on` in [files.{data}]"),
             Self::CannotTake => format!("{to} cannot store {data}. `stead status` says why"),

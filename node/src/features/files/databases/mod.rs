@@ -277,7 +277,7 @@ impl Copying<'_> {
         let Some(mut result) = result else { return };
         let begun_unix_ms =
             clock::unix_ms().saturating_sub(clock::now().since(sending.handover.begun).as_ms());
-        if matches!(&copy.database.engine, Engine::Redis(redis) if redis.has_died_saving(begun_unix_ms)) {
+        if matches!(&copy.database.engine, Engine::Redis(redis) if redis.has_ended_unsaved(begun_unix_ms)) {
             result = Err(Obstacle::NotSaved);
         }
         self.end_sending(result);

@@ -15,7 +15,7 @@ use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use tokio::runtime::Runtime;
 
-use super::redis_settings::{PROGRAMS, loads_log};
+use super::redis_settings::{PROGRAMS, loads_log, saves_at_stop};
 use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
@@ -34,6 +34,8 @@ const ATTEMPTS_MAX: usize = 3;
 const MODE: u16 = 0o600;
 /// Asking systemd or Docker costs more than a snapshot.
 const COMMAND_KEPT_FOR: Duration = Duration::from_secs(30);
+/// A Redis that was last seen longer before a move has nothing to save for it.
+const RAN_WITHIN_MS: u64 = 30_000;
 
 pub(super) struct Redis {
     tree: Arc<Tree>,
@@ -44,13 +46,16 @@ pub(super) struct Redis {
     /// That of the job, and when it was asked for.
     command: Option<CommandLine>,
     asked_at: Option<Instant>,
+    /// When it was last seen running.
+    ran_unix_ms: u64,
 }
 
-/// Why Redis would start without the data in its directory.
+/// Why Redis would start without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WrongSetting {
     IgnoresLog,
     IgnoresDump,
+    NeverSaves,
 }
 
 /// In the order of a snapshot. The log grows, so it comes last, and the blocks before it need not travel again.
@@ -63,11 +68,14 @@ enum Part {
 
 impl Redis {
     pub(super) const fn new(tree: Arc<Tree>, job: Option<JobTarget>) -> Self {
-        Self { tree, job, copied: Vec::new(), command: None, asked_at: None }
+        Self { tree, job, copied: Vec::new(), command: None, asked_at: None, ran_unix_ms: 0 }
     }
 
     /// Copies the files to `target`, unless Redis has written nothing since the last copy.
     pub(super) fn look(&mut self, target: &str) -> io::Result<Look> {
+        if self.is_running() {
+            self.ran_unix_ms = clock::unix_ms();
+        }
         let copied = std::mem::take(&mut self.copied);
         for _ in 0..ATTEMPTS_MAX {
             let (listed, now) = (self.list()?, clock::unix_ms());
@@ -111,29 +119,27 @@ impl Redis {
         }
         let files = self.list().ok().filter(|files| !files.is_empty())?;
         let has_log = files.iter().any(|(path, _)| Part::of(path) != Some(Part::Dump));
-        match (has_log, loads_log(self.command.as_ref()?)?) {
+        let command = self.command.as_ref()?;
+        match (has_log, loads_log(command)?) {
             (true, false) => Some(WrongSetting::IgnoresLog),
             (false, true) => Some(WrongSetting::IgnoresDump),
+            (false, false) if !saves_at_stop(command)? => Some(WrongSetting::NeverSaves),
             (true, true) | (false, false) => None,
         }
     }
 
-    /// Whether Redis has left a dump unfinished since that time, and has no log that makes up for it. It must have stopped.
-    pub(super) fn has_died_saving(&self, since_unix_ms: u64) -> bool {
-        let (mut finished_unix_ms, mut unfinished_unix_ms) = (since_unix_ms, 0);
-        for (path, _) in self.tree.walk(None, &mut Watcher::default()).files {
-            let name = String::from_utf8_lossy(path.as_bytes());
-            let written_unix_ms = self.tree.about_own(&name).map_or(0, |file| modified_unix_ms(&file));
-            match Part::of(&path) {
-                Some(Part::Log | Part::Manifest) => return false,
-                Some(Part::Dump) => finished_unix_ms = finished_unix_ms.max(written_unix_ms),
-                None if name.starts_with(UNFINISHED) => {
-                    unfinished_unix_ms = unfinished_unix_ms.max(written_unix_ms);
-                }
-                None => {}
+    /// Whether Redis ran until a move began, and has ended without a new dump or a log that makes up for it.
+    pub(super) fn has_ended_unsaved(&self, begun_unix_ms: u64) -> bool {
+        let mut saved_unix_ms = None;
+        for (path, _) in self.list().unwrap_or_default() {
+            if Part::of(&path) != Some(Part::Dump) {
+                return false;
             }
+            let dump = self.tree.about_own(&String::from_utf8_lossy(path.as_bytes()));
+            saved_unix_ms = saved_unix_ms.max(Some(dump.map_or(0, |file| modified_unix_ms(&file))));
         }
-        unfinished_unix_ms > finished_unix_ms
+        let has_run = self.ran_unix_ms.saturating_add(RAN_WITHIN_MS) >= begun_unix_ms;
+        has_run && saved_unix_ms.is_some_and(|saved| saved < begun_unix_ms.min(self.ran_unix_ms))
     }
 
     /// Replaces the files with those of an archive beside them.
@@ -250,6 +256,9 @@ impl WrongSetting {
             Self::IgnoresLog => format!(
                 "would start Redis with old data: {data} has a log, but `appendonly` is off in its settings there. First run `CONFIG SET appendonly yes` on the holder, then turn it on in the settings of each server"
             ),
+            Self::NeverSaves => format!(
+                "would stop Redis without saving {data}: `save` and `appendonly` are off in its settings there. Turn one on. If Redis is only a cache, remove [files.{data}]"
+            ),
             Self::IgnoresDump => format!(
                 "would start Redis empty: {data} has no log, but `appendonly` is on in its settings there. Turn it off there, or run `CONFIG SET appendonly yes` on the holder"
             ),
@@ -337,20 +346,22 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_dump_is_a_loss_only_if_it_is_new_and_nothing_makes_up_for_it() {
-        let cases: [(&[(&str, u64)], bool); 4] = [
-            (&[("dump.rdb", 1), ("temp-7.rdb", 6)], true),
-            (&[("dump.rdb", 1), ("temp-7.rdb", 4)], false),
-            (&[("dump.rdb", 7), ("temp-7.rdb", 6)], false),
-            (&[("appendonly.aof", 1), ("temp-7.rdb", 6)], false),
-        ];
-        for (files, is_loss) in cases {
+    fn a_redis_that_ran_until_a_move_must_leave_a_new_dump_or_a_log() {
+        for (files, ran_unix_s, is_loss) in [
+            (&[("dump.rdb", 1)][..], 499, true),
+            (&[("dump.rdb", 1), ("temp-7.rdb", 501)], 502, true),
+            (&[("dump.rdb", 1)], 100, false),
+            (&[("dump.rdb", 498)], 497, false),
+            (&[("dump.rdb", 501)], 502, false),
+            (&[("appendonly.aof", 1), ("dump.rdb", 1)], 499, false),
+        ] {
             let directory = tempfile::tempdir().unwrap();
             for (name, unix_s) in files {
                 let written_at = std::time::UNIX_EPOCH + Duration::from_secs(*unix_s);
                 File::create(directory.path().join(name)).unwrap().set_modified(written_at).unwrap();
             }
-            assert_eq!(redis(directory.path()).has_died_saving(5_000), is_loss, "{files:?}");
+            let redis = Redis { ran_unix_ms: ran_unix_s * 1_000, ..redis(directory.path()) };
+            assert_eq!(redis.has_ended_unsaved(500_000), is_loss, "{files:?}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Whether the Redis of this server would load its log or its dump. It goes by `appendonly` alone, and ignores the other file.
+//! Whether the Redis of this server would save when it stops, and whether it would load its log or its dump.
 //!
 //! **Invariant.** The application may have written the settings. No text of them leaves this file, and reading them is bounded.
 
@@ -8,28 +8,45 @@ use std::path::Path;
 use crate::base::no_follow;
 use crate::features::jobs::CommandLine;
 
-const SETTING: &str = "appendonly";
 /// What may stand before the settings in a command, and adds none of its own.
 const LAUNCHERS: [&str; 7] = ["docker-entrypoint.sh", "tini", "--", "sh", "bash", "-c", "exec"];
 pub(super) const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
 const FILES_MAX: usize = 16;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// `None` if a script, a variable or a file in an image decides.
+/// Redis goes by `appendonly` alone, and ignores the other file.
 pub(super) fn loads_log(command: &CommandLine) -> Option<bool> {
-    if command.environment.iter().any(|variable| variable.to_lowercase().contains(SETTING)) {
+    match setting(command, "appendonly", "no")?.as_str() {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn saves_at_stop(command: &CommandLine) -> Option<bool> {
+    match setting(command, "shutdown-on-sigterm", "default")?.as_str() {
+        "default" => Some(!setting(command, "save", "3600 1")?.is_empty()),
+        _ => None,
+    }
+}
+
+/// In lower case. `None` if a script, a variable or a file in an image decides.
+fn setting(command: &CommandLine, name: &str, default: &str) -> Option<String> {
+    if command.environment.iter().any(|variable| variable.to_lowercase().contains(name)) {
         return None;
     }
     let words: Vec<&str> = command.words.iter().map(|word| unquoted(word)).collect();
-    if let Some(at) = words.iter().rposition(|word| word.eq_ignore_ascii_case("--appendonly")) {
-        return is_yes(words.get(at + 1)?);
+    if let Some(at) = words.iter().rposition(|word| word.eq_ignore_ascii_case(&format!("--{name}"))) {
+        // An empty argument is no word.
+        let value = words.get(at + 1).filter(|word| !word.starts_with("--"));
+        return Some(value.map(|word| word.to_lowercase()).unwrap_or_default());
     }
     let is_launcher = |word: &&str| {
         let name = word.rsplit('/').next().unwrap_or_default();
         LAUNCHERS.contains(&name) || PROGRAMS.contains(&name)
     };
     let settings: Vec<&str> = words.into_iter().skip_while(is_launcher).collect();
-    let mut reading = Reading { command, files_left: FILES_MAX, is_on: false };
+    let mut reading = Reading { command, files_left: FILES_MAX, name, value: default.into() };
     let mut previous = "--include";
     for word in settings {
         if previous == "--include" && !word.starts_with("--") {
@@ -39,13 +56,14 @@ pub(super) fn loads_log(command: &CommandLine) -> Option<bool> {
         }
         previous = word;
     }
-    Some(reading.is_on)
+    Some(reading.value)
 }
 
 struct Reading<'a> {
     command: &'a CommandLine,
     files_left: usize,
-    is_on: bool,
+    name: &'a str,
+    value: String,
 }
 
 impl Reading<'_> {
@@ -54,8 +72,8 @@ impl Reading<'_> {
         self.files_left = self.files_left.checked_sub(1)?;
         for line in self.read(Path::new(path))?.lines() {
             let Some((key, value)) = line.trim().split_once(char::is_whitespace) else { continue };
-            if key.eq_ignore_ascii_case(SETTING) {
-                self.is_on = is_yes(unquoted(value))?;
+            if key.eq_ignore_ascii_case(self.name) {
+                self.value = unquoted(value).to_lowercase();
             } else if key.eq_ignore_ascii_case("include") {
                 self.include(unquoted(value))?;
             }
@@ -81,17 +99,24 @@ fn unquoted(word: &str) -> &str {
     word.trim().trim_matches(['"', '\''])
 }
 
-fn is_yes(value: &str) -> Option<bool> {
-    match value.to_lowercase().as_str() {
-        "yes" => Some(true),
-        "no" => Some(false),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_save_turns_the_last_dump_off() {
+        for (line, expected) in [
+            ("redis-server", Some(true)),
+            ("redis-server --save 60 1", Some(true)),
+            ("redis-server --save", Some(false)),
+            ("redis-server --save --port 1", Some(false)),
+            ("sh -c redis-server --save \"\"", Some(false)),
+            ("redis-server --save --shutdown-on-sigterm save", None),
+        ] {
+            let words = line.split(' ').map(String::from).collect();
+            assert_eq!(saves_at_stop(&CommandLine { words, ..CommandLine::default() }), expected, "{line}");
+        }
+    }
 
     #[test]
     fn the_last_setting_counts_and_nothing_is_guessed() {
