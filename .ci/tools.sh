@@ -4,12 +4,12 @@
 readonly xarf_version=1.0.0
 # clang, llvm, libbpf: rebuild and compare the committed BPF objects. nft, iptables, ip: kernel tests. sshd: host key checks.
 # aiosmtpd: receives notifications. systemd: verifies the unit. btrfs, ext4: power-loss tests. postgresql, mariadb, redis: databases.
-# restic: backups. docker.io: a database in a container. git: configuration files. venv: the X-ARF parser.
+# restic: backups. docker.io: a database in a container. git: configuration files. rsync: compares mirrors. venv: the X-ARF parser.
 # mmdebstrap, systemd-container: whole machines. shellcheck: the scripts that run on servers. The rest: DNS and certificates.
 packages=(
     clang-14 llvm-14 libbpf-dev nftables iptables iproute2 openssh-server openssh-client python3-aiosmtpd systemd btrfs-progs e2fsprogs
     bind9 knot pdns-server pdns-backend-sqlite3 sqlite3 lexicon pebble openssl postgresql mariadb-server redis-server restic docker.io
-    git python3-venv mmdebstrap systemd-container shellcheck
+    git rsync python3-venv mmdebstrap systemd-container shellcheck
 )
 
 # With STEAD_TEST_ALL, a test whose prerequisite is missing fails. A single build gains nothing from being incremental.

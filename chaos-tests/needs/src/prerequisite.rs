@@ -35,6 +35,7 @@ pub(crate) const PACKAGES: &[(&str, &str)] = &[
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("redis-server", "redis-server"),
     ("restic", "restic"),
+    ("rsync", "rsync"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),
     ("sshd", "openssh-server"),

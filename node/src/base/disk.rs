@@ -50,6 +50,10 @@ impl Stamp {
         Self { inode: file.ino(), bytes: file.len(), changed_ns }
     }
 
+    pub(crate) fn changed_unix_ms(self) -> u64 {
+        (self.changed_ns / 1_000_000).try_into().unwrap_or(0)
+    }
+
     /// Whether any change after the kernel's tick at this time would show. It is true sooner than [`Self::is_settled`].
     #[cfg(target_os = "linux")]
     pub(crate) const fn is_before(self, tick: rustix::time::Timespec) -> bool {

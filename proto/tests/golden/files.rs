@@ -1,9 +1,9 @@
 //! Samples of directories: their settings, entries and reports.
 
-use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
-use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
+use stead_proto::features::files::brake::{Contents, FilesAnswer, FilesOrder, FilesRequest, LastingRows};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
 use stead_proto::features::files::sqlite::Version;
-use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen};
+use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Omitted};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
@@ -25,11 +25,13 @@ pub(crate) fn seen() -> FilesSeen {
         problem: Some("is full".into()),
         is_held: false,
         answer: None,
+        omitted: Vec::new(),
     }
 }
 
 pub(crate) fn add(samples: &mut Samples) {
     let spec = FilesSpec {
+        acknowledged: Vec::new(),
         intake: Intake::default(),
         on: vec![name("b"), name("a")],
         path: "/srv/up".into(),
@@ -39,11 +41,22 @@ pub(crate) fn add(samples: &mut Samples) {
     let version =
         Version { generation: 2, sequence: 300, author: NodeId(1), changes: [(NodeId(1), UNIX_MS)].into() };
     let content = Content { hash: [7; 32], bytes: 300, mode: 0o644, modified_unix_ms: UNIX_MS };
+    let mirror = Mirror { endpoint: name("www"), exclude: vec!["cache".into()], owners: Owners::Numbers };
+    let omitted = Omitted { path: "a".into(), what: "a link".into() };
+    samples.add("files::Mirror", mirror.clone(), LIMIT);
+    samples.add_all("files::Owners", every!(Owners: Names; Numbers;), LIMIT);
+    samples.add("files::Omitted", omitted.clone(), LIMIT);
+    samples.add("files::FilesSeen::omitted", FilesSeen { omitted: vec![omitted], ..seen() }, LIMIT);
+    samples.add(
+        "files::FilesSpec::acknowledged",
+        FilesSpec { acknowledged: vec!["a".into()], ..spec.clone() },
+        LIMIT,
+    );
     samples.add("files::FilesSpec", spec.clone(), LIMIT);
     samples.add("files::FilePath", FilePath::try_from(b"a/\xe4".to_vec()).unwrap(), LIMIT);
     samples.add_all(
         "files::FilesKind",
-        every!(FilesKind: Directory; Sqlite { endpoint: name("www") }; Redis { endpoint: name("www"), service: name("queue") };),
+        every!(FilesKind: Directory; Sqlite { endpoint: name("www") }; Redis { endpoint: name("www"), service: name("queue") }; Mirror(mirror.clone());),
         LIMIT,
     );
     samples.add("sqlite::Version", version, LIMIT);
@@ -65,6 +78,9 @@ pub(crate) fn add(samples: &mut Samples) {
         LIMIT,
     );
     samples.add_all("brake::FilesAnswer", answers, LIMIT);
+    let mut lasting = LastingRows::default();
+    lasting.add(&Contents { rows: [("tasks".into(), 300)].into(), ..Contents::default() }, UNIX_MS);
+    samples.add("brake::LastingRows", lasting, LIMIT);
     samples.add("brake::FilesRequest", request, LIMIT);
     let state = State { files: [(name("up"), request)].into(), ..State::begin(CLUSTER, &genesis()) };
     samples.add("state::State::files", state, LIMIT);

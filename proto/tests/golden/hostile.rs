@@ -75,6 +75,7 @@ pub(crate) fn add(samples: &mut Samples) {
 
     let intake = Intake { executable: true, quota_mb: Some(300), root: true };
     let spec = FilesSpec {
+        acknowledged: Vec::new(),
         on: vec![name("a")],
         path: "/up".into(),
         every_ms: 5_000,

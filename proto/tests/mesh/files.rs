@@ -16,6 +16,7 @@ fn with_database() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let on = ["n1", "n2", "n3"].map(|name| name.parse().unwrap()).into();
     let spec = FilesSpec {
+        acknowledged: Vec::new(),
         intake: Intake::default(),
         on,
         path: "/srv/shop.db".into(),

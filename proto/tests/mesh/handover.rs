@@ -20,6 +20,7 @@ fn with_sqlite(version: MeshVersion) -> (World, NodeId, NodeId) {
     let holder = world.holders()[0];
     let on = world.nodes.keys().map(|node| member(node.0).name).collect();
     let spec = FilesSpec {
+        acknowledged: Vec::new(),
         intake: Intake::default(),
         kind: FilesKind::Sqlite { endpoint: www() },
         on,

@@ -238,6 +238,7 @@ fn requests_are_few_and_a_standby_with_sqlite_gets_none() {
     assert!(matches!(requests_in_a_minute(&mut world, [holder, standby]), [10..=12, 3..=4]));
     let on = all.map(|node| crate::world::member(node.0).name).into();
     let sqlite = FilesSpec {
+        acknowledged: Vec::new(),
         intake: Intake::default(),
         kind: FilesKind::Sqlite { endpoint: www() },
         on,

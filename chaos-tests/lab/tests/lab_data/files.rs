@@ -137,6 +137,7 @@ fn a_mistake_on_the_holder_waits_for_the_operator_and_only_force_moves_it() {
     run(|lab| {
         let on = vec!["a".parse()?, "b".parse()?];
         let directory = FilesSpec {
+            acknowledged: Vec::new(),
             intake: Intake::default(),
             on,
             path: format!("{UPLOADS}/photos"),

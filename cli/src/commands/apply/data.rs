@@ -59,6 +59,12 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
                 "{path} must exist on {servers}, and belong to the application's user. Each gets the files of the others. If two have \
                  different files of one name, both versions stay."
             ),
+            FilesKind::Mirror(mirror) => format!(
+                "{path} must exist on {servers}. It is taken from the server that holds {} now, and other files there go to the trash. \
+                 If the holder is lost, about the last {} s of changes are missing; more with large files that keep changing.",
+                mirror.endpoint,
+                spec.every_ms / 1_000
+            ),
             FilesKind::Redis { endpoint, .. } => format!(
                 "What Redis saves in {path} is taken from {}, which should hold {endpoint} now. Other data there is set aside. \
                  If the holder is lost, so is what Redis has not saved.",

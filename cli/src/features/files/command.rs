@@ -56,7 +56,7 @@ Examples:
     },
     /// Bring back deleted and replaced files, or an earlier database
     #[command(after_long_help = "\
-A directory gets back the files that were deleted or replaced since that time, and keeps newer ones. A SQLite database returns to the
+A directory gets back the files that were deleted or replaced since that time, and keeps newer ones. A mirror or a SQLite database returns to the
 last state that was kept before it. What this replaces is kept too.
 
 Examples:
@@ -183,7 +183,7 @@ fn decide(
                 return Err(Failure::Usage(format!("{server} has no copy of {name}")));
             }
             let question = match spec.kind {
-                FilesKind::Directory => format!(
+                FilesKind::Directory | FilesKind::Mirror(_) => format!(
                     "The other servers will delete or replace the files of {name} that {server} has lost."
                 ),
                 FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => format!(
@@ -205,6 +205,10 @@ fn decide(
                     "The files of {name} that were deleted or replaced since {} will come back.",
                     date(*at)
                 ),
+                FilesKind::Mirror(_) => format!(
+                    "All of {name} will return to {} or earlier, on all servers. The application is stopped for that.",
+                    date(*at)
+                ),
                 FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => {
                     format!("The database {name} will return to {} or earlier, on all servers.", date(*at))
                 }
@@ -223,7 +227,7 @@ fn result(name: &Name, order: FilesOrder, answers: &[FilesAnswer]) -> Result<Str
             FilesAnswer::RestoredDatabase(at) => return Ok(format!("{name} is as it was at {}", date(*at))),
             FilesAnswer::TooEarly(at) => {
                 return Err(Failure::Failed(format!(
-                    "the earliest state of {name} on the holder is of {}. Nothing was changed. A backup may have an earlier one: `stead backup list`",
+                    "the earliest state of {name} that can be restored is of {}. Nothing was changed. A backup may have an earlier one: `stead backup list`",
                     date(*at)
                 )));
             }

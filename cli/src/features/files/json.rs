@@ -16,8 +16,10 @@ pub struct Files {
     pub count: u32,
     /// Their size.
     pub bytes: u64,
-    /// Links, devices and SQLite databases there, which are not copied.
+    /// Entries there that are not copied, or only in part.
     pub skipped: u32,
+    /// The first three of those that site.toml does not acknowledge.
+    pub omitted: Vec<Omitted>,
     /// Changes of the other nodes that it has yet to copy.
     pub waiting: u32,
     /// It has all changes of the other nodes but those of this last time. `null` until it has caught up with all.
@@ -26,12 +28,22 @@ pub struct Files {
     pub problem: Option<String>,
 }
 
+/// An entry that is not copied, or only in part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Omitted {
+    /// Within the directory. A long one is cut.
+    pub path: String,
+    /// What is missing, in words.
+    pub what: String,
+}
+
 word_enums! {
     /// What a section copies.
     pub enum FilesKind {
         Directory = "directory",
         Sqlite = "sqlite",
         Redis = "redis",
+        Mirror = "mirror",
     }
 
     /// Whether a node has the files of the others.

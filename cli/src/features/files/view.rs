@@ -1,6 +1,6 @@
 //! Each directory, on each server that shares it.
 
-use super::json::{Files, FilesKind, FilesState};
+use super::json::{Files, FilesKind, FilesState, Omitted};
 use crate::agreement::Agreement;
 use crate::words::terminal_safe;
 use stead_proto::features::files::spec;
@@ -23,6 +23,7 @@ fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Fil
         kind: match state.site.files.get(name).map(|spec| &spec.kind) {
             Some(spec::FilesKind::Sqlite { .. }) => FilesKind::Sqlite,
             Some(spec::FilesKind::Redis { .. }) => FilesKind::Redis,
+            Some(spec::FilesKind::Mirror(_)) => FilesKind::Mirror,
             Some(spec::FilesKind::Directory) | None => FilesKind::Directory,
         },
         state: match (reported, &seen.problem) {
@@ -34,6 +35,11 @@ fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Fil
         count: seen.files,
         bytes: seen.bytes,
         skipped: seen.skipped,
+        omitted: seen
+            .omitted
+            .iter()
+            .map(|one| Omitted { path: terminal_safe(&one.path), what: terminal_safe(&one.what) })
+            .collect(),
         waiting: seen.waiting,
         behind_ms: seen.behind_ms.into_values().max().filter(|_| has_all),
         problem: seen.problem.map(|problem| format!("{node} {}", terminal_safe(&problem))),

@@ -198,6 +198,7 @@ mod tests {
                     count: 1,
                     bytes: 9,
                     skipped: 0,
+                    omitted: Vec::new(),
                     waiting: 0,
                     behind_ms,
                     problem: None,

@@ -69,8 +69,14 @@ mod tests {
         ];
         for kind in [FilesKind::Directory, FilesKind::Sqlite { endpoint: name("www") }] {
             let on = vec![name("a"), name("b")];
-            let spec =
-                FilesSpec { on, path: "/srv/data".into(), every_ms: 5_000, kind, intake: Intake::default() };
+            let spec = FilesSpec {
+                acknowledged: Vec::new(),
+                on,
+                path: "/srv/data".into(),
+                every_ms: 5_000,
+                kind,
+                intake: Intake::default(),
+            };
             for (seen, is_promised) in &cases {
                 let mut answers = sample::healthy();
                 for node in 1..=3 {

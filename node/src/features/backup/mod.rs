@@ -47,7 +47,10 @@ struct Shared {
 
 pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Asked>, catalog: Catalog) {
     let shared = Shared { call, catalog, turn: Arc::default() };
-    tokio::join!(transfer::serve(context.me, context.states.clone(), asked), keep_jobs(context, shared));
+    tokio::join!(
+        transfer::serve(context.me, context.data_dir.to_path_buf(), context.states.clone(), asked),
+        keep_jobs(context, shared)
+    );
 }
 
 /// A job ends with its settings. Its repository stays.

@@ -4,6 +4,7 @@
 //! peer has at most one dump, and only of a backup that the site has it make.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +52,11 @@ enum Chunk {
 }
 
 pub(super) enum Dump {
-    Local(Program),
+    /// The lock keeps a mirror as it is.
+    Local {
+        program: Program,
+        _lock: Option<std::fs::File>,
+    },
     Remote(Remote),
 }
 
@@ -68,18 +73,31 @@ struct Serving {
 }
 
 impl Dump {
-    pub(super) async fn local(state: &State, backup: &Name, fetch: Fetch) -> Result<Self, Error> {
+    pub(super) async fn local(
+        state: &State,
+        data_dir: &Path,
+        backup: &Name,
+        fetch: Fetch,
+    ) -> Result<Self, Error> {
         let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
-        let command = match (of.and_then(|of| site.databases.get(of)), of.and_then(|of| site.files.get(of))) {
+        let mut lock = None;
+        let command = match (
+            of.and_then(|of| site.databases.get(of)),
+            of.and_then(|of| site.files.get_key_value(of)),
+        ) {
             (Some(spec), _) => crate::features::database::dump_command(spec, state.cluster, fetch)
                 .await
                 .map_err(|error| error.to_string()),
-            (None, Some(spec)) => {
-                crate::features::files::dump_command(spec).map_err(|error| error.to_string())
+            (None, Some((name, spec))) => {
+                let dump = block_in_place(|| crate::features::files::dump_command(data_dir, name, spec));
+                let command;
+                (command, lock) = dump.map_err(|error| Error::Refused(error.to_string()))?;
+                Ok(command)
             }
             (None, None) => Err("the site no longer has this backup".into()),
         };
-        Program::start(&mut command.map_err(Error::Refused)?).map(Self::Local)
+        Program::start(&mut command.map_err(Error::Refused)?)
+            .map(|program| Self::Local { program, _lock: lock })
     }
 
     pub(super) fn remote(call: Call, from: NodeId, backup: &Name, fetch: Fetch) -> Self {
@@ -93,7 +111,7 @@ impl Dump {
     /// `None` once the dump is complete. The caller sets the deadline.
     pub(super) async fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
         match self {
-            Self::Local(program) => program.read().await,
+            Self::Local { program, .. } => program.read().await,
             Self::Remote(remote) => remote.read().await,
         }
     }
@@ -125,7 +143,12 @@ impl Remote {
 }
 
 /// Answers the peers that read dumps of this server's data.
-pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut asked: mpsc::Receiver<Asked>) {
+pub(super) async fn serve(
+    me: NodeId,
+    data_dir: PathBuf,
+    states: watch::Receiver<Arc<State>>,
+    mut asked: mpsc::Receiver<Asked>,
+) {
     let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
     while let Some((peer, frame, reply)) = asked.recv().await {
         while tasks.try_join_next().is_some() {}
@@ -144,8 +167,10 @@ pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut a
         }
         if is_new {
             let (reads, receiver) = mpsc::channel(1);
-            let task =
-                tasks.spawn(async move { send(Dump::local(&state, &backup, fetch).await, receiver).await });
+            let data_dir = data_dir.clone();
+            let task = tasks.spawn(async move {
+                send(Dump::local(&state, &data_dir, &backup, fetch).await, receiver).await
+            });
             all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
         }
         // The peer sees a dropped request, and tries again.
@@ -242,7 +267,8 @@ mod tests {
     fn source(script: &str, lost: Option<usize>) -> Call {
         let (reads, receiver) = mpsc::channel(1);
         tokio::spawn(send(
-            Program::start(Command::new("sh").args(["-c", script])).map(Dump::Local),
+            Program::start(Command::new("sh").args(["-c", script]))
+                .map(|program| Dump::Local { program, _lock: None }),
             receiver,
         ));
         let calls = AtomicUsize::new(0);

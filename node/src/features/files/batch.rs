@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use stead_proto::features::files::{Content, FilePath};
 
-use super::messages::{Answer, CHUNK_BYTES, FILES_PER_READ_MAX, Question};
+use super::messages::{Answer, CHUNK_BYTES, Question, in_one_answer};
 use super::peer::{AHEAD_MAX, DRAIN_MAX, Peer};
 use super::tree::{Staged, Tree};
 
@@ -39,7 +39,7 @@ impl Batch {
                 && (rest.len() == wanted.len() || Instant::now() < end)
             {
                 let files;
-                (files, rest) = rest.split_at(in_one_answer(rest));
+                (files, rest) = rest.split_at(in_one_answer(rest.iter().map(|(_, content)| content.bytes)));
                 let sizes = files.iter().map(|(path, content)| (path.clone(), content.bytes)).collect();
                 asked.push_back((files, peer.ask_ahead(Question::ReadMany(sizes))));
             }
@@ -80,13 +80,4 @@ impl Batch {
         }
         Ok(())
     }
-}
-
-/// How many of the first files fit into one chunk.
-fn in_one_answer(wanted: &Wanted) -> usize {
-    let sums = wanted.iter().take(FILES_PER_READ_MAX).scan(0, |bytes, (_, content)| {
-        *bytes += content.bytes;
-        Some(*bytes)
-    });
-    sums.take_while(|bytes| *bytes <= CHUNK_BYTES).count().max(1)
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use stead_proto::features::files::brake::{self, FilesAnswer, FilesOrder, FilesRequest};
+use stead_proto::id::NodeId;
 
 use super::job::Job;
 use crate::base::clock;
@@ -42,13 +43,17 @@ impl Brake {
 
     /// The request that waits for [`Self::answer`].
     pub(super) fn request(&mut self, job: &Job) -> Option<FilesRequest> {
-        let request = last_request(job)
-            .filter(|request| self.now.answer.is_none_or(|(index, _)| index != request.index))?;
+        let request = self.open_request(job)?;
         if !request.is_valid(clock::unix_ms()) {
             self.answer(request, FilesAnswer::Expired);
             return None;
         }
         Some(request)
+    }
+
+    /// The same, also if it has expired since.
+    pub(super) fn open_request(&self, job: &Job) -> Option<FilesRequest> {
+        last_request(job).filter(|request| self.now.answer.is_none_or(|(index, _)| index != request.index))
     }
 
     pub(super) const fn answer(&mut self, request: FilesRequest, answer: FilesAnswer) {
@@ -58,11 +63,15 @@ impl Brake {
 
 /// Whether a change that looks like a mistake is held now.
 pub(super) fn is_on(job: &Job) -> bool {
-    let accepts = |request: FilesRequest| {
-        request.order == FilesOrder::Accept(job.context.me) && request.is_valid(clock::unix_ms())
-    };
     let version = job.context.states.borrow().version;
-    version >= brake::SINCE && !last_request(job).is_some_and(accepts)
+    version >= brake::SINCE && !is_accepted(job, job.context.me)
+}
+
+/// Whether an operator has just accepted the changes of that server.
+pub(super) fn is_accepted(job: &Job, node: NodeId) -> bool {
+    last_request(job).is_some_and(|request| {
+        request.order == FilesOrder::Accept(node) && request.is_valid(clock::unix_ms())
+    })
 }
 
 /// The problem of a server that holds a change. `what` has happened there.

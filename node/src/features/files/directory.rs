@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::brake::{FilesAnswer, FilesOrder, FilesRequest};
@@ -12,9 +13,11 @@ use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
+use super::empty_directories::Followed;
 use super::follower::Follower;
 use super::handover;
 use super::job::{Job, PATIENCE, Remote, silence_text};
+use super::peer::Peer as _;
 use super::replica::{Braking, Replica, Scan};
 use super::tree::Unusable;
 
@@ -79,8 +82,10 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
     let (mut followers, mut run, mut since) = (BTreeMap::<NodeId, Follower>::new(), 0, Instant::now());
     let (mut stored, mut problem, mut totals) = (Stored::default(), None, Totals::default());
     let (mut scanner, mut next_glance) = (Scanner::new(home), Instant::now());
-    let mut handed_over = Vec::new();
+    let (mut handed_over, mut empty) = (Vec::new(), Followed::load(home));
     while job.is_wanted() {
+        let (is_holder, mut directories_made) = (is_holder(job), Ok(()));
+        replica.is_holder.store(is_holder, Ordering::Relaxed);
         for due in handover::due(job, &handed_over) {
             scanner.scan(job, replica);
             let is_read = scanner.last.as_ref().is_ok_and(|scan| scan.failure.is_none());
@@ -102,7 +107,13 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         followers.retain(|node, _| peers.contains(node));
         for node in peers.into_iter().filter(|_| scanner.last.is_ok()) {
             let (mut follower, end) = (followers.remove(&node).unwrap_or_default(), Instant::now() + PULL);
-            has_more |= follower.pull(replica, (node, &followers), &Remote { job, runtime, node }, end);
+            let (peer, heard_before) =
+                (Remote { job, runtime, node, gives_up: &|| false }, follower.heard_at);
+            has_more |= follower.pull(replica, (node, &followers), &peer, end);
+            if !is_holder && peer.sends_differences() && follower.heard_at != heard_before {
+                directories_made =
+                    directories_made.and(replica.tree().and_then(|tree| empty.follow(&tree, run, &peer)));
+            }
             followers.insert(node, follower);
         }
         replica.set_progress(followers.values().map(Follower::progress).collect());
@@ -113,7 +124,11 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         let mut seen = seen(job, &totals, &scanner.last, &followers, since, PATIENCE + 4 * pause);
         let failure =
             stored.failure.as_ref().map(|error| format!("cannot store its index of {}: {error}", job.name));
-        seen.problem = scanner.problem(job).or(failure).or(seen.problem);
+        let unmade = directories_made
+            .err()
+            .map(|error| format!("cannot make the empty directories of {}: {error}", job.name));
+        seen.problem = scanner.problem(job).or(failure).or(seen.problem).or(unmade);
+        FilesSeen { skipped: seen.skipped, omitted: seen.omitted, .. } = omissions(job, replica);
         (seen.is_held, seen.answer) = (scanner.brake.now.is_held, scanner.brake.now.answer);
         job.report(seen, &mut problem);
         let is_urgent = || {
@@ -127,6 +142,22 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         };
         let rest = scanner.next.saturating_duration_since(Instant::now());
         job.pause(if has_more { Duration::ZERO } else { rest }, is_urgent);
+    }
+}
+
+fn omissions(job: &Job, replica: &Replica) -> FilesSeen {
+    let (state, start) = (job.context.state(), format!("{}/", job.spec.path));
+    let databases: Vec<&str> =
+        state.site.files.values().filter_map(|spec| spec.path.strip_prefix(&start)).collect();
+    replica.omissions(&job.spec.acknowledged, &databases)
+}
+
+/// Of the first endpoint. Without one, the first server in `on` counts as that.
+fn is_holder(job: &Job) -> bool {
+    let state = job.context.state();
+    match state.site.endpoints.keys().next() {
+        Some(endpoint) => job.orders.held.borrow().contains(endpoint),
+        None => job.is_first(),
     }
 }
 
@@ -266,7 +297,6 @@ fn seen(
     FilesSeen {
         files: totals.files,
         bytes: totals.bytes,
-        skipped: scan.skipped,
         waiting: followers.values().map(Follower::waiting).sum::<usize>().try_into().unwrap_or(u32::MAX),
         behind_ms: followers
             .iter()

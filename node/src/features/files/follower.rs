@@ -133,7 +133,8 @@ impl Follower {
     /// Tries each change once. Returns `false` if the time has not sufficed.
     fn take_each(&mut self, pull: &Pull<'_>) -> bool {
         let files = self.to_fetch(pull, self.waiting.iter()).map(|(path, content)| (path, content.bytes));
-        let mut ahead = ReadAhead::new(pull.peer, files, pull.end);
+        let own_chunk = |path: &FilePath, offset| pull.replica.full_chunk(path, offset);
+        let mut ahead = ReadAhead::new(pull.peer, &own_chunk, files, pull.end);
         for _ in 0..self.waiting.len() {
             let Some(change) = self.waiting.pop_front() else { break };
             let (begun, path) = (Instant::now(), change.path.clone());

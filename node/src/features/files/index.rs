@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self};
 use std::io::{self};
-use std::ops::Bound;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -87,17 +86,6 @@ impl Index {
         let page = Vec::from_iter(left);
         let reached = later.get(page.len()).map_or(self.sequence, |(_, known)| known.sequence - 1);
         (page, reached)
-    }
-
-    /// The entry of this path, and those in a directory of that name.
-    pub(super) fn at_or_below<'a>(
-        &'a self,
-        top: &'a FilePath,
-    ) -> impl Iterator<Item = (&'a FilePath, &'a Known)> {
-        let start = [top.as_bytes(), b"/"].concat();
-        let later = self.files.range::<[u8], _>((Bound::Included(start.as_slice()), Bound::Unbounded));
-        let below = later.take_while(move |(path, _)| path.as_bytes().starts_with(&start));
-        self.files.get_key_value(top).into_iter().chain(below)
     }
 
     /// Of the files that exist.

@@ -21,7 +21,7 @@ use crate::base::clock;
 use crate::base::disk::total_and_free_bytes;
 
 /// What each change costs besides its content: an inode, a block and a line of the journal.
-const CHANGE_BYTES: u64 = 4_096;
+pub(super) const CHANGE_BYTES: u64 = 4_096;
 
 pub(super) struct Receiver {
     pub(super) rules: Intake,
@@ -86,10 +86,7 @@ impl Receiver {
         let quota_bytes =
             self.rules.quota_bytes(total_and_free_bytes(directory).map_or(u64::MAX, |[total, _]| total));
         if new.is_some() && !is_filling && used_bytes.saturating_add(line.cost_bytes) > quota_bytes {
-            let quota_mb = quota_bytes / 1_000_000;
-            return Err(io::Error::other(format!(
-                "it may add {quota_mb} MB a day. If these files are yours, raise `quota`"
-            )));
+            return Err(over_quota(quota_bytes));
         }
         Ok(Admitted { place: if line.is_first { Some(first) } else { later }, line, is_filling })
     }
@@ -106,6 +103,11 @@ impl Receiver {
     fn journal(&self) -> MutexGuard<'_, Journal> {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+pub(super) fn over_quota(quota_bytes: u64) -> io::Error {
+    let quota_mb = quota_bytes / 1_000_000;
+    io::Error::other(format!("it may add {quota_mb} MB a day. If these files are yours, raise `quota`"))
 }
 
 /// One empty file can bring 500 directories with it.

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use stead_proto::codec;
-use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::handover::{Handover, Obstacle};
 use stead_proto::features::files::spec::FilesSpec;
+use stead_proto::features::files::{DIFFERENCES_SINCE, FilesSeen};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::roster::bounded_text;
@@ -23,6 +23,10 @@ use crate::transport::bulk::{Call, FRAME_BYTES_MAX, Window};
 
 /// How long a peer may be silent, or this server behind, beyond its usual time.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+/// Agents that have started are connected by then.
+pub(super) const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
+/// A new holder whose snapshot was the latest this recently lacks only the old one's last changes.
+pub(super) const CURRENT_FOR: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(100);
 
 /// What the core says about the endpoints.
@@ -53,11 +57,34 @@ pub(super) struct Remote<'a> {
     pub(super) job: &'a Job,
     pub(super) runtime: &'a Runtime,
     pub(super) node: NodeId,
+    /// Whether to stop waiting for an answer.
+    pub(super) gives_up: &'a dyn Fn() -> bool,
+}
+
+impl Remote<'_> {
+    fn wait_for(&self, frame: impl Future<Output = Option<Vec<u8>>>) -> Option<Answer> {
+        let frame = self.runtime.block_on(async {
+            let mut frame = std::pin::pin!(frame);
+            loop {
+                match tokio::time::timeout(TICK, &mut frame).await {
+                    Ok(frame) => return frame,
+                    Err(_) if (self.gives_up)() => return None,
+                    Err(_) => {}
+                }
+            }
+        });
+        codec::decode(&frame?, FRAME_BYTES_MAX).ok()
+    }
 }
 
 impl Peer for Remote<'_> {
     fn ask(&self, question: Question) -> Option<Answer> {
-        self.job.ask(self.runtime, self.node, question)
+        let call = (self.job.call)(self.node, self.job.frame(question)?);
+        self.wait_for(async { call.await.ok() })
+    }
+
+    fn sends_differences(&self) -> bool {
+        self.job.context.states.borrow().version >= DIFFERENCES_SINCE
     }
 
     fn ask_ahead(&self, question: Question) -> Pending<'_> {
@@ -68,9 +95,7 @@ impl Peer for Remote<'_> {
             let call = (job.call)(*node, frame);
             task.spawn_on(async move { window.pass(call).await }, &job.background);
         }
-        Box::new(move || {
-            codec::decode(&self.runtime.block_on(task.join_next())?.ok()?.ok()?, FRAME_BYTES_MAX).ok()
-        })
+        Box::new(move || self.wait_for(async { task.join_next().await?.ok()?.ok() }))
     }
 }
 
@@ -84,6 +109,14 @@ impl Job {
 
     pub(super) fn ask(&self, runtime: &Runtime, peer: NodeId, question: Question) -> Option<Answer> {
         codec::decode(&runtime.block_on((self.call)(peer, self.frame(question)?)).ok()?, FRAME_BYTES_MAX).ok()
+    }
+
+    /// Whether this server is the first in `on`.
+    pub(super) fn is_first(&self) -> bool {
+        self.spec
+            .on
+            .first()
+            .is_some_and(|first| first.as_str() == self.context.state().name_of(self.context.me))
     }
 
     /// Tells the other servers of new changes. One that does not hear it asks soon anyway.

@@ -1,6 +1,9 @@
 //! What servers ask each other about a directory or a SQLite database. A frame is its name and a [`Question`].
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
+use stead_proto::features::files::brake::FilesAnswer;
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::{Entry, FilePath};
 
@@ -43,6 +46,68 @@ pub(super) enum Question {
     },
     /// Whether the peer has the asker's changes of a directory up to there. From mesh version 17 on.
     HasTaken(Cursor),
+    /// This and the following are from mesh version 18 on. It begins a listing of a mirror.
+    Listing(Wanted),
+    /// The last listing, from this byte on.
+    ListingFrom(u64),
+    /// One chunk in all.
+    BlocksAt(Vec<BlockAt>),
+    /// Like `Read`, for an asker who has a chunk with this BLAKE3 hash there.
+    ReadUnless {
+        path: FilePath,
+        offset: u64,
+        hash: [u8; 32],
+    },
+    /// For an asker who may have an edition of the list.
+    EmptyDirectories {
+        unless: Option<u64>,
+    },
+}
+
+/// A state of a mirror.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Wanted {
+    /// As the difference to the listing with that id, if the peer still has it.
+    Latest {
+        since: Option<u64>,
+    },
+    Earlier {
+        unix_ms: u64,
+    },
+}
+
+/// A block of a mirror, and where it should be.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct BlockAt {
+    pub(super) path: FilePath,
+    pub(super) number: u32,
+    pub(super) bytes: u64,
+    #[serde(with = "serde_bytes")]
+    pub(super) hash: [u8; 20],
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct MirrorState {
+    pub(super) version: Option<Version>,
+    /// Since the directory last equalled that snapshot. `None` if it does not.
+    pub(super) age_ms: Option<u32>,
+    /// Whether the holder's snapshot looks like a mistake to it.
+    pub(super) refuses: bool,
+    /// Whether it is a holder that waits for its successor.
+    pub(super) is_leaving: bool,
+    /// To the last request. `RestoredDatabase` means that it prepares a state for the others to take.
+    pub(super) answer: Option<(u64, FilesAnswer)>,
+    /// The times of its earlier states.
+    pub(super) history: Vec<u64>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct EmptyDirectories {
+    /// The id of the server's index.
+    pub(super) index: u64,
+    /// Random, and new with each change.
+    pub(super) edition: u64,
+    pub(super) paths: BTreeSet<FilePath>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +151,26 @@ pub(super) enum Answer {
         has_more: bool,
     },
     Taken(Taken),
+    Mirror(MirrorState),
+    Listing {
+        id: u64,
+        /// Of all parts.
+        bytes: u64,
+        #[serde(with = "serde_bytes")]
+        part: Vec<u8>,
+    },
+    /// The asker has it already.
+    Same,
+    EmptyDirectories(EmptyDirectories),
+}
+
+/// How many of the first files or blocks, of these sizes, fit into one chunk.
+pub(super) fn in_one_answer(sizes: impl Iterator<Item = u64>) -> usize {
+    let sums = sizes.take(FILES_PER_READ_MAX).scan(0, |sum, bytes| {
+        *sum += bytes;
+        Some(*sum)
+    });
+    sums.take_while(|bytes| *bytes <= CHUNK_BYTES).count().max(1)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The site's directories, SQLite and Redis: one thread for each that this server has, and answers for the other servers.
+//! The site's directories, mirrors, SQLite and Redis: one thread for each that this server has, and answers for the other servers.
 //!
 //! Each server watches its own directory, and fetches what the others have found. `stead_proto::features::files` decides which
 //! version of a file stays.
@@ -9,6 +9,7 @@ mod batch;
 mod brake;
 mod databases;
 mod directory;
+mod empty_directories;
 mod follower;
 mod handover;
 mod index;
@@ -16,6 +17,8 @@ mod intake;
 mod job;
 mod journal;
 mod messages;
+mod mirror;
+mod omissions;
 mod peer;
 mod replica;
 mod sandbox;
@@ -26,6 +29,7 @@ mod tree;
 mod watcher;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::thread;
@@ -70,6 +74,7 @@ pub(crate) struct DumpError {
 enum Shared {
     Directory(Arc<Replica>),
     Database(Arc<databases::Offer>),
+    Mirror(Arc<mirror::Offer>),
 }
 
 type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
@@ -106,6 +111,7 @@ pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Recei
                 answers.spawn_blocking(move || reply.send(encode(&match shared {
                     Shared::Directory(replica) => replica.answer(&question),
                     Shared::Database(offer) => offer.answer(peer, &question),
+                    Shared::Mirror(offer) => offer.answer(peer, &question),
                 })));
             }
             () = tokio::time::sleep(TICK), if !state.site.files.is_empty() || !running.is_empty() => {}
@@ -113,16 +119,25 @@ pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Recei
     }
 }
 
-/// A command that prints the local directory or database as a tar archive, with the rights of its owner.
-pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
+/// A command that prints the local directory or database as a tar archive. For a mirror also a lock, to keep until it ends. Blocks.
+pub(crate) fn dump_command(
+    data_dir: &Path,
+    name: &Name,
+    spec: &FilesSpec,
+) -> Result<(Command, Option<File>), DumpError> {
     let path = Path::new(spec.directory());
-    let script = if spec.writer().is_some() { databases::archive_script(spec) } else { ARCHIVE.into() };
     let unusable = |source| DumpError { path: path.into(), source };
     let tree = tree::Tree::open(path, spec.intake).map_err(unusable)?;
+    if let Some(mirror) = spec.mirror() {
+        let archive = mirror::archive::command(&tree, mirror, &home(data_dir, name));
+        let (command, lock) = archive.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
+        return Ok((command, Some(lock)));
+    }
+    let script = if spec.writer().is_some() { databases::archive_script(spec) } else { ARCHIVE.into() };
     let command = tree.command("/bin/sh", sandbox::Purpose::Archive);
     let mut command = command.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
     command.args(["-c", &script, spec.path.rsplit('/').next().unwrap_or_default()]);
-    Ok(command)
+    Ok((command, None))
 }
 
 /// The part of the status about the programs that open this server's data, if they are less confined than they could be.
@@ -165,6 +180,7 @@ fn start(
             Replica::open(context.me, Path::new(&spec.path), home.clone(), spec.intake).into(),
         ),
         FilesKind::Sqlite { .. } | FilesKind::Redis { .. } => Shared::Database(Arc::default()),
+        FilesKind::Mirror(_) => Shared::Mirror(mirror::Offer::new(&home).into()),
     };
     let job = job::Job {
         context: context.clone(),
@@ -181,6 +197,7 @@ fn start(
         match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
             (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica, &home),
             (Ok(runtime), Shared::Database(offer)) => databases::run(&job, &runtime, &offer, &home),
+            (Ok(runtime), Shared::Mirror(offer)) => mirror::run(&job, &runtime, offer, &home),
             (Err(error), _) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
         }
     };

@@ -22,6 +22,11 @@ pub(super) trait Peer {
     /// `None` if the peer does not answer.
     fn ask(&self, question: Question) -> Option<Answer>;
 
+    /// Whether it knows the questions of mesh version 18.
+    fn sends_differences(&self) -> bool {
+        false
+    }
+
     /// Asks in the background.
     fn ask_ahead(&self, question: Question) -> Pending<'_> {
         Box::new(move || self.ask(question))
@@ -35,9 +40,13 @@ impl<F: Fn(Question) -> Option<Answer>> Peer for F {
     }
 }
 
+/// What this server has of a file at an offset. It need not travel if the peer has the same.
+type OwnChunk<'a> = &'a dyn Fn(&FilePath, u64) -> Option<Vec<u8>>;
+
 /// The chunks of the files that will be read next.
 pub(super) struct ReadAhead<'a> {
     peer: &'a dyn Peer,
+    own_chunk: OwnChunk<'a>,
     /// What has not been asked for, in order.
     expected: VecDeque<(FilePath, Range<u64>)>,
     asked: VecDeque<(FilePath, u64, Pending<'a>)>,
@@ -49,18 +58,19 @@ impl<'a> ReadAhead<'a> {
     /// `files` have their lengths.
     pub(super) fn new(
         peer: &'a dyn Peer,
+        own_chunk: OwnChunk<'a>,
         files: impl Iterator<Item = (FilePath, u64)>,
         end: Instant,
     ) -> Self {
         let expected = files.filter(|(_, bytes)| *bytes > 0).map(|(path, bytes)| (path, 0..bytes)).collect();
-        Self { peer, expected, asked: VecDeque::new(), end }
+        Self { peer, own_chunk, expected, asked: VecDeque::new(), end }
     }
 
     pub(super) fn read(&mut self, path: &FilePath, offset: u64) -> Option<Answer> {
         self.ask_more();
         match self.asked.pop_front_if(|(asked, at, _)| (&*asked, *at) == (path, offset)) {
             Some((.., pending)) => pending(),
-            None => self.peer.ask(Question::Read { path: path.clone(), offset }),
+            None => ask_for_chunk(self.peer, self.own_chunk, path, offset)(),
         }
     }
 
@@ -80,10 +90,29 @@ impl<'a> ReadAhead<'a> {
             && let Some((path, rest)) = self.expected.front_mut()
             && (rest.start > 0 || self.asked.is_empty() || Instant::now() < self.end)
         {
-            let question = Question::Read { path: path.clone(), offset: rest.start };
-            self.asked.push_back((path.clone(), rest.start, self.peer.ask_ahead(question)));
+            self.asked.push_back((
+                path.clone(),
+                rest.start,
+                ask_for_chunk(self.peer, self.own_chunk, path, rest.start),
+            ));
             rest.start = rest.start.saturating_add(CHUNK_BYTES);
             self.expected.pop_front_if(|(_, rest)| rest.is_empty());
         }
     }
+}
+
+fn ask_for_chunk<'a>(
+    peer: &'a dyn Peer,
+    own_chunk: OwnChunk<'_>,
+    path: &FilePath,
+    offset: u64,
+) -> Pending<'a> {
+    let Some(own) = peer.sends_differences().then(|| own_chunk(path, offset)).flatten() else {
+        return peer.ask_ahead(Question::Read { path: path.clone(), offset });
+    };
+    let pending =
+        peer.ask_ahead(Question::ReadUnless { path: path.clone(), offset, hash: blake3::hash(&own).into() });
+    Box::new(|| {
+        pending().map(|answer| if matches!(answer, Answer::Same) { Answer::Data(own) } else { answer })
+    })
 }

@@ -24,6 +24,7 @@ use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 use tokio::process::Command;
 
+use super::omissions::Omission;
 use super::sandbox::{self, Purpose, User};
 use super::watcher::{Paths, Watcher, is_below};
 use crate::base::disk::{Stamp, ensure_room};
@@ -85,7 +86,11 @@ pub(crate) struct Tree {
 pub(super) struct Walk {
     pub(super) files: Vec<(FilePath, Stamp)>,
     /// Links, devices and paths that are too long.
-    pub(super) skipped: Vec<Vec<u8>>,
+    pub(super) skipped: Vec<(Vec<u8>, Omission)>,
+    /// Of the files: those with an execute bit, and those that their user could not change on another server.
+    pub(super) executable: Vec<FilePath>,
+    pub(super) of_other_users: Vec<FilePath>,
+    pub(super) subdirectories: Vec<FilePath>,
     /// The first directory that cannot be read.
     pub(super) failure: Option<String>,
     /// Those that are still to be listed.
@@ -124,6 +129,11 @@ impl Tree {
         Ok(Self { path, root: root.into(), owner: (found.uid(), found.gid()), mode: found.mode() & 0o777 })
     }
 
+    /// For a mirror, which has its own rules.
+    pub(super) fn into_top(self) -> Arc<File> {
+        self.root
+    }
+
     /// A program of the owner, which starts in this directory.
     pub(super) fn command(&self, program: &str, purpose: Purpose) -> io::Result<Command> {
         let user = User { id: self.owner.0, group: self.owner.1, other_groups: Vec::new() };
@@ -145,6 +155,33 @@ impl Tree {
     pub(super) const fn mode_for_writers(&self) -> u32 {
         let writers = self.mode & 0o022;
         0o600 | writers | writers << 1
+    }
+
+    /// The mode for the other servers, where the file belongs to the directory's owner. If its own user writes here by the group,
+    /// the group gets the right to change it: it could replace the file anyhow.
+    pub(super) fn mode_to_send(&self, file: &Metadata) -> u16 {
+        let for_group = if self.is_of_other_user(file) { self.mode & file.mode() >> 3 & 0o020 } else { 0 };
+        u16::try_from(file.mode() & 0o777 | for_group).unwrap_or_default()
+    }
+
+    fn is_of_other_user(&self, file: &Metadata) -> bool {
+        ![0, self.owner.0].contains(&file.uid())
+    }
+
+    /// Returns `false` if its parent is missing, or something else has its name.
+    pub(super) fn make_directory(&self, path: &FilePath) -> io::Result<bool> {
+        ensure_room(&self.root, 0)?;
+        match self.as_owner(|| self.enter(&*self.parent(path, open_directory)?, path.parts().1, false)) {
+            Ok(_) => Ok(true),
+            Err(error) if is_absent(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn remove_if_empty(&self, path: &FilePath) {
+        let _ = self.as_owner(|| {
+            Ok(unlinkat(self.parent(path, open_directory)?, path.parts().1, AtFlags::REMOVEDIR)?)
+        });
     }
 
     /// Makes an empty database for all who may write to the directory, unless something has that name.
@@ -197,7 +234,7 @@ impl Tree {
             paths.into_iter().flat_map(|paths| paths.iter().filter(|path| !is_below(paths, path.as_bytes())));
         for path in all {
             match self.about(path) {
-                Ok(found) => walk.add(path.as_bytes().into(), &found),
+                Ok(found) => walk.add(self, path.as_bytes().into(), &found),
                 Err(error) => walk.note(path.as_bytes(), Err(error)),
             }
         }
@@ -360,7 +397,7 @@ impl Tree {
             } else if !name.as_bytes().starts_with(RESERVED.as_bytes()) {
                 match entry.metadata() {
                     Err(error) if is_absent(&error) => {}
-                    found => walk.add([directory, slash, name.as_bytes()].concat(), &found?),
+                    found => walk.add(self, [directory, slash, name.as_bytes()].concat(), &found?),
                 }
             }
         }
@@ -395,19 +432,22 @@ impl Tree {
 
     /// `is_synced` is whether each new directory is on the disk afterwards.
     fn make_parent(&self, path: &FilePath, is_synced: bool) -> io::Result<Arc<File>> {
-        self.parent(path, |parent, part| {
-            open_directory(parent, part).or_else(|_| {
-                match mkdirat(parent, part, Mode::RWXU) {
-                    Err(Errno::EXIST) => return open_directory(parent, part),
-                    made => made?,
-                }
-                let directory = open_directory(parent, part)?;
-                directory.set_permissions(Permissions::from_mode(self.mode))?;
-                if is_synced {
-                    parent.sync_all()?;
-                }
-                Ok(directory)
-            })
+        self.parent(path, |parent, part| self.enter(parent, part, is_synced))
+    }
+
+    /// Opens a subdirectory, which is made if it is missing.
+    fn enter(&self, parent: &File, part: &[u8], is_synced: bool) -> io::Result<File> {
+        open_directory(parent, part).or_else(|_| {
+            match mkdirat(parent, part, Mode::RWXU) {
+                Err(Errno::EXIST) => return open_directory(parent, part),
+                made => made?,
+            }
+            let directory = open_directory(parent, part)?;
+            directory.set_permissions(Permissions::from_mode(self.mode))?;
+            if is_synced {
+                parent.sync_all()?;
+            }
+            Ok(directory)
         })
     }
 
@@ -418,12 +458,26 @@ impl Tree {
 }
 
 impl Walk {
-    fn add(&mut self, path: Vec<u8>, found: &Metadata) {
-        match FilePath::try_from(path.clone()) {
-            Ok(path) if found.is_file() => self.files.push((path, Stamp::of(found))),
-            Ok(_) if found.is_dir() => self.directories.push(path),
-            Ok(_) | Err(_) => self.skipped.extend(Some(path).filter(|_| self.skipped.len() < FILES_MAX)),
-        }
+    fn add(&mut self, tree: &Tree, path: Vec<u8>, found: &Metadata) {
+        let omission = match FilePath::try_from(path.clone()) {
+            Ok(file) if found.is_file() => {
+                if found.mode() & 0o111 != 0 {
+                    self.executable.push(file.clone());
+                }
+                if tree.is_of_other_user(found) && tree.mode & 0o020 == 0 {
+                    self.of_other_users.push(file.clone());
+                }
+                return self.files.push((file, Stamp::of(found)));
+            }
+            Ok(directory) if found.is_dir() => {
+                self.subdirectories.extend((self.subdirectories.len() < FILES_MAX).then_some(directory));
+                return self.directories.push(path);
+            }
+            Ok(_) if found.is_symlink() => Omission::Link,
+            Ok(_) => Omission::Device,
+            Err(_) => Omission::LongPath,
+        };
+        self.skipped.extend((self.skipped.len() < FILES_MAX).then_some((path, omission)));
     }
 
     fn note(&mut self, path: &[u8], result: io::Result<()>) {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::MaybeUninit;
+use std::ops::Bound;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -121,4 +122,15 @@ pub(super) fn is_below(paths: &Paths, path: &[u8]) -> bool {
 pub(super) fn directories_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
     ends.filter_map(|(end, _)| path.get(..end))
+}
+
+/// The entry of this path, and those in a directory of that name.
+pub(super) fn at_or_below<'a, T>(
+    all: &'a BTreeMap<FilePath, T>,
+    top: &'a FilePath,
+) -> impl Iterator<Item = (&'a FilePath, &'a T)> {
+    let start = [top.as_bytes(), b"/"].concat();
+    let later = all.range::<[u8], _>((Bound::Included(start.as_slice()), Bound::Unbounded));
+    let below = later.take_while(move |(path, _)| path.as_bytes().starts_with(&start));
+    all.get_key_value(top).into_iter().chain(below)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use stead_proto::features::jobs::spec::JobTarget;
 
-use super::programs::run;
+use super::control::run;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommandLine {

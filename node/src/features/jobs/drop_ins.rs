@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::programs;
+use super::control;
 
 const DIRECTORY: &str = "/etc/systemd/system.control";
 const FILE: &str = "stead.conf";
@@ -38,5 +38,5 @@ pub(super) async fn keep(root: &Path, markers: &BTreeMap<String, PathBuf>) -> io
     // The agent's own sandbox cannot write there.
     let pairs = changes.iter().flat_map(|(path, text)| [path.to_str().unwrap_or_default(), text.as_str()]);
     let words = ["--wait", "--quiet", "--collect", "/bin/sh", "-c", WRITE, "sh"];
-    programs::run("systemd-run", words.into_iter().chain(pairs).collect::<Vec<_>>()).await.map(drop)
+    control::run("systemd-run", words.into_iter().chain(pairs).collect::<Vec<_>>()).await.map(drop)
 }

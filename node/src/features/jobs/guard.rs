@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::place::{Place, remove};
 use super::programs::{self, Programs};
+use super::{control, pause};
 use crate::base::systemd::Systemd;
 use crate::base::{clock, program};
 
@@ -29,7 +30,6 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     if !place.has_valid_permit() {
         return Ok(());
     }
-    std::fs::write(place.marker(), "")?;
     let watch = async {
         while place.has_valid_permit() && !place.programs().is_empty() {
             systemd.turned(clock::now());
@@ -40,18 +40,24 @@ pub async fn run(directory: &Path) -> io::Result<()> {
         let (mut started, mut due) = (Programs::default(), Instant::now());
         loop {
             let programs = place.programs();
-            if programs != started || Instant::now() >= due {
+            if !mark_if_ready(&place)? {
+                started = Programs::default();
+            } else if programs != started || Instant::now() >= due {
                 programs.start().await;
                 (started, due) = (programs, Instant::now() + START_EVERY);
             }
             sleep(LOOK_EVERY).await;
         }
     };
-    tokio::select! {
+    let kept: io::Result<()> = tokio::select! {
         biased;
-        () = watch => {}
-        () = keep_running => {}
-    }
+        () = watch => Ok(()),
+        failure = keep_running => failure,
+        // The jobs go on if this fails.
+        Ok(()) = pause::serve(&place) => Ok(()),
+    };
+    pause::thaw(&place);
+    kept?;
     remove(&place.marker())?;
     let watch = async {
         while place.may_finish() {
@@ -73,10 +79,26 @@ pub async fn run(directory: &Path) -> io::Result<()> {
 /// If they could be started again, or a unit has not got its own timeout back.
 pub async fn stop(directory: &Path) -> io::Result<()> {
     let place = Place(directory.into());
-    let removed = remove(&place.marker());
+    pause::thaw(&place);
+    // Another server may write to the mirrors before the next guard here.
+    let removed = remove(&place.marker())
+        .and(place.mirrors().iter().try_for_each(|mirror| remove(&place.ready_marker(mirror))));
     let programs = place.programs();
     programs.stop().await;
     removed.and(programs.restore_timeouts().await)
+}
+
+/// Returns whether jobs may start. Who takes a mirror away from them then waits until the marker is gone, so the last check follows it.
+fn mark_if_ready(place: &Place) -> io::Result<bool> {
+    if place.are_mirrors_ready() {
+        if !place.marker().exists() {
+            std::fs::write(place.marker(), "")?;
+        }
+        if place.are_mirrors_ready() {
+            return Ok(true);
+        }
+    }
+    remove(&place.marker()).map(|()| false)
 }
 
 pub(super) async fn is_running(place: &Place) -> io::Result<bool> {
@@ -103,7 +125,7 @@ pub(super) async fn start(place: &Place) -> io::Result<()> {
         "guard-jobs",
         &directory,
     ];
-    programs::run("systemd-run", options.iter().map(String::as_str).chain(fixed)).await.map(drop)
+    control::run("systemd-run", options.iter().map(String::as_str).chain(fixed)).await.map(drop)
 }
 
 fn unit(place: &Place) -> String {

@@ -58,7 +58,7 @@ pub async fn run(
         _ => return Err(Error::Endpoint(known)),
     };
     let _in_use = place.enter()?;
-    if !place.has_valid_permit() {
+    if !place.has_valid_permit() || !place.are_mirrors_ready() {
         return Ok(End::NotHolder);
     }
     let (mut terminate, mut interrupt, mut hang_up) =
@@ -100,20 +100,20 @@ mod tests {
         };
         assert!(matches!(shell(None, "exit 7").await, Err(Error::NoAgent)));
         for permit in [Permit::Stop, Permit::Run(Instant::ZERO), Permit::Run(Instant::NEVER)] {
-            place.set_permit(permit).unwrap();
+            place.set_permit(permit, &[]).unwrap();
             assert_eq!(shell(None, "exit 7").await.unwrap(), End::NotHolder);
         }
         assert!(matches!(shell(Some("shop"), "exit 7").await, Err(Error::Endpoint(_))));
-        place.set_permit(Permit::Run(clock::now())).unwrap();
+        place.set_permit(Permit::Run(clock::now()), &[]).unwrap();
         assert!(
             matches!(shell(Some("www"), "exit 7").await, Ok(End::Ended(status)) if status.code() == Some(7))
         );
-        place.set_permit(Permit::Run(clock::now())).unwrap();
+        place.set_permit(Permit::Run(clock::now()), &[]).unwrap();
         let revoke = async {
             while !place.is_in_use() {
                 tokio::task::yield_now().await;
             }
-            place.set_permit(Permit::Stop).unwrap();
+            place.set_permit(Permit::Stop, &[]).unwrap();
         };
         assert_eq!(tokio::join!(shell(None, "sleep 600"), revoke).0.unwrap(), End::Stopped);
     }

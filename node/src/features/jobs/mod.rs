@@ -4,15 +4,20 @@
 //! keep a job running nor start one late.
 
 mod command_line;
+mod control;
 mod drop_ins;
 pub mod guard;
 pub mod if_holder;
+mod pause;
 mod place;
 mod programs;
 mod stop_timeouts;
+mod writers;
 
 pub(crate) use command_line::CommandLine;
+pub(crate) use pause::PAUSE_MAX;
 pub(crate) use programs::stop_for_now;
+pub(crate) use writers::{Writers, definition_files};
 
 use std::collections::BTreeMap;
 use std::io;
@@ -53,10 +58,11 @@ type AllPlaced = BTreeMap<Name, Placed>;
 pub(crate) async fn run(context: Context, orders: watch::Receiver<BTreeMap<Name, Order>>) {
     let (root, (sender, placed)) = (place::root_beside(&context.run_dir), watch::channel(None));
     // systemd and Docker may be slow, and must not delay a permit.
-    tokio::join!(place_permits(&root, orders, &sender), keep_jobs(context, &root, placed));
+    tokio::join!(place_permits(context.clone(), &root, orders, &sender), keep_jobs(context, &root, placed));
 }
 
 async fn place_permits(
+    context: Context,
     root: &Path,
     mut orders: watch::Receiver<BTreeMap<Name, Order>>,
     placed: &watch::Sender<Option<AllPlaced>>,
@@ -64,11 +70,17 @@ async fn place_permits(
     while orders.changed().await.is_ok() {
         let (orders, before) =
             (orders.borrow_and_update().clone(), placed.borrow().clone().unwrap_or_default());
-        let root = root.to_owned();
+        let (root, state) = (root.to_owned(), context.state());
         let place = move |(name, order): (Name, Order)| {
             let place = Place::new(&root, name.as_str());
             let inherited = before.get(&name).map_or_else(|| place.permit(), |before| before.inherited);
-            let failure = place.set_permit(order.permit).err().map(|error| error.to_string());
+            let mirrors = state
+                .site
+                .files
+                .iter()
+                .filter(|(_, spec)| spec.mirror().is_some_and(|mirror| mirror.endpoint == name));
+            let mirrors: Vec<String> = mirrors.map(|(mirror, _)| mirror.to_string()).collect();
+            let failure = place.set_permit(order.permit, &mirrors).err().map(|error| error.to_string());
             let permit = match order.permit {
                 Permit::Run(_) => Permit::Run(Instant::ZERO),
                 Permit::Finish(_) => Permit::Finish(Instant::ZERO),

@@ -6,6 +6,9 @@
 //! | `finish` | the same in its place, while the jobs may end in their own time |
 //! | `programs.json` | what the guard starts and stops |
 //! | `guarded` | exists while the guard runs. No unit of a job starts without it |
+//! | `mirrors` | a link whose target lists the endpoint's mirrors, with commas |
+//! | `ready-NAME` | exists while that mirror is ready for the jobs. Nothing starts unless all are |
+//! | `pause`, `frozen.json` | the guard's socket for pauses, and what it has frozen |
 //!
 //! A running command holds a shared lock on the directory. The files outlast an upgrade, so their formats do not change.
 
@@ -23,6 +26,7 @@ use crate::base::{clock, replace};
 
 const PERMIT: &str = "permit";
 const FINISH: &str = "finish";
+const MIRRORS: &str = "mirrors";
 const PROGRAMS: &str = "programs.json";
 
 #[derive(Debug)]
@@ -66,7 +70,7 @@ impl Place {
         self.permit().is_some_and(|permit| is_valid(permit, clock::now()))
     }
 
-    pub(super) fn set_permit(&self, permit: Permit) -> io::Result<()> {
+    pub(super) fn set_permit(&self, permit: Permit, mirrors: &[String]) -> io::Result<()> {
         if !self.0.exists() {
             fs::create_dir_all(&self.0)?;
             self.0
@@ -78,6 +82,9 @@ impl Place {
             replace::volatile_link(&self.0.join(name), Path::new(&at.as_ns().to_string()))
         };
         let unset = |name| remove(&self.0.join(name));
+        if self.mirrors() != mirrors {
+            replace::volatile_link(&self.0.join(MIRRORS), Path::new(&format!(",{}", mirrors.join(","))))?;
+        }
         match permit {
             Permit::Run(at) => set(PERMIT, at).and(unset(FINISH)),
             Permit::Finish(at) => set(FINISH, at).and(unset(PERMIT)),
@@ -99,6 +106,19 @@ impl Place {
 
     pub(super) fn marker(&self) -> PathBuf {
         self.0.join("guarded")
+    }
+
+    pub(super) fn ready_marker(&self, mirror: &str) -> PathBuf {
+        self.0.join(format!("ready-{mirror}"))
+    }
+
+    pub(super) fn are_mirrors_ready(&self) -> bool {
+        self.mirrors().iter().all(|mirror| self.ready_marker(mirror).exists())
+    }
+
+    pub(super) fn mirrors(&self) -> Vec<String> {
+        let list = fs::read_link(self.0.join(MIRRORS)).unwrap_or_default();
+        list.to_string_lossy().split(',').filter(|name| !name.is_empty()).map(String::from).collect()
     }
 
     /// Counts a command as running until the result is dropped. The permit must be read afterwards.

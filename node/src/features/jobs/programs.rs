@@ -10,10 +10,10 @@ use stead_proto::features::jobs::spec::JobTarget;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
+use super::control::run;
 use super::stop_timeouts;
 use crate::base::program;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -26,6 +26,8 @@ pub(super) struct Programs {
     /// The units and containers among these that save their data when they stop.
     #[serde(default)]
     stores: Vec<String>,
+    #[serde(default)]
+    container_ids: Vec<String>,
 }
 
 pub(super) struct Found {
@@ -57,7 +59,7 @@ impl Programs {
             JobTarget::Unit(unit) => self.add_unit(unit).await,
             JobTarget::Container(name) => {
                 self.containers.push(name.clone());
-                look_at_container(name).await
+                look_at_container(name, &mut self.container_ids).await
             }
         };
         found.unwrap_or_else(|error| Found { is_running: true, run: None, problem: Some(error.to_string()) })
@@ -83,6 +85,22 @@ impl Programs {
         let run = shown.lines().find_map(|line| line.strip_prefix("InvocationID=")).map(String::from);
         let is_running = is_any_running(&shown);
         Ok(Found { is_running, run: run.filter(|id| is_running && !id.is_empty()), problem })
+    }
+
+    /// Whether a cgroup of this name is that of a job.
+    pub(super) fn has_cgroup(&self, name: &str) -> bool {
+        self.all_units().any(|unit| unit == name) || self.container_ids.iter().any(|id| name.contains(id))
+    }
+
+    /// `false` if that is not known.
+    pub(super) async fn is_any_running(&self) -> bool {
+        let units = Vec::from_iter(self.all_units().cloned());
+        let states = self
+            .containers
+            .iter()
+            .map(|name| run("docker", ["container", "inspect", "--format={{.State.Running}}", name]));
+        (!units.is_empty() && are_running(&units).await.unwrap_or(false))
+            || join_all(states).await.into_iter().flatten().any(|state| state.trim() == "true")
     }
 
     /// Starts what does not run. A job that fails is tried again next time, and its health check tells of that.
@@ -132,7 +150,7 @@ impl Programs {
                 all.iter().filter(|name| self.stores.contains(name) == is_store).cloned().collect()
             };
             let (units, triggered, containers) = (of(&self.units), of(&self.triggered), of(&self.containers));
-            Self { units, triggered, containers, stores: Vec::new() }
+            Self { units, triggered, containers, ..Self::default() }
         };
         (part(true), part(false))
     }
@@ -213,8 +231,9 @@ fn is_any_running(shown: &str) -> bool {
         .any(|state| !matches!(state, "inactive" | "failed"))
 }
 
-async fn look_at_container(name: &str) -> io::Result<Found> {
-    let format = "--format={{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
+async fn look_at_container(name: &str, ids: &mut Vec<String>) -> io::Result<Found> {
+    let format =
+        "--format={{.Id}} {{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
     let shown = match run("docker", ["container", "inspect", format, name]).await {
         Err(error) if error.to_string().contains("No such") => {
             let problem = format!("there is no container {name}. Make it with `docker compose create`");
@@ -223,14 +242,11 @@ async fn look_at_container(name: &str) -> io::Result<Found> {
         shown => shown?,
     };
     let mut words = shown.split_whitespace();
+    ids.extend(words.next().map(String::from));
     let (is_running, started_at, policy) =
         (words.next() != Some("false"), words.next(), words.next().unwrap_or("no"));
     let problem = (policy != "no").then(|| {
         format!("Docker would start {name} after a reboot. Set `restart: \"no\"`, and run `docker update --restart=no {name}`")
     });
     Ok(Found { is_running, run: started_at.filter(|_| is_running).map(String::from), problem })
-}
-
-pub(super) async fn run<'a>(name: &str, words: impl IntoIterator<Item = &'a str>) -> io::Result<String> {
-    program::output_of(Command::new(name).args(words), ANSWER_WITHIN).await
 }

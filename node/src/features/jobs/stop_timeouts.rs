@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::programs::run;
+use super::control::run;
 
 const DIRECTORY: &str = "/run/systemd/system.control";
 /// Of all drop-ins, the last by name sets the timeout.

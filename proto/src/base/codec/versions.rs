@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 17;
+const NEWEST: u8 = 18;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -321,6 +321,9 @@ pub const ADDED: &[Added] = &[
     Added { version: 17, to: "UpkeepSeen", name: "called_off" },
     Added { version: 17, to: "Cause", name: "CalledOff" },
     Added { version: 17, to: "IncidentText", name: "MoveCalledOff" },
+    Added { version: 18, to: "FilesKind", name: "Mirror" },
+    Added { version: 18, to: "FilesSpec", name: "acknowledged" },
+    Added { version: 18, to: "FilesSeen", name: "omitted" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

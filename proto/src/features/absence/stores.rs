@@ -89,6 +89,7 @@ mod tests {
         for (name, path) in [("all", "/volumes/a"), ("part", "/volumes/ab/_data/uploads")] {
             let on = vec![server.clone()];
             let files = FilesSpec {
+                acknowledged: Vec::new(),
                 intake: crate::features::files::spec::Intake::default(),
                 kind: FilesKind::Directory,
                 on,

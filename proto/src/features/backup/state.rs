@@ -22,7 +22,10 @@ impl State {
         let (record, servers) = (self.databases.get(of), self.database_servers(of));
         let copies = record.map_or_else(|| self.files_servers(of), |record| &record.synced & &servers);
         let mut sources = Vec::from_iter(copies);
-        sources.sort_by_key(|source| *source != node);
+        // The application keeps changing the original of a mirror.
+        let is_mirror = self.site.files.get(of).is_some_and(|spec| spec.mirror().is_some());
+        let writer = self.files_holder(of).filter(|_| is_mirror).map(|(holder, _)| holder);
+        sources.sort_by_key(|source| (Some(*source) == writer, *source != node));
         sources.extend(record.map(|record| record.primary).filter(|primary| servers.contains(primary)));
         sources.retain(|source| !self.is_quarantined(*source));
         sources

@@ -16,7 +16,7 @@ pub const SINCE: MeshVersion = MeshVersion(9);
 pub const REQUEST_VALID_MS: u64 = 600_000;
 
 /// Fewer lost files or rows are everyday work.
-const LOST_MIN: u64 = 10;
+pub(super) const LOST_MIN: u64 = 10;
 /// So many lost files are a mass deletion in a directory of any size.
 const FILES_LOST_MAX: u64 = 1_000;
 /// Ten changes that each remove one row in so many leave over two thirds.

@@ -10,6 +10,7 @@ pub mod brake;
 mod entry;
 pub mod handover;
 pub mod history;
+pub mod mirror;
 pub(crate) mod observed;
 mod path;
 pub(crate) mod planner;
@@ -21,18 +22,32 @@ pub mod undo;
 pub use entry::{Content, Entry, Merge};
 pub use path::{FilePath, RESERVED};
 
-use crate::codec::versions::is_default;
+use crate::codec::versions::{MeshVersion, is_default};
 use crate::id::NodeId;
-use alloc::{collections::BTreeMap, string::String};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use brake::FilesAnswer;
 use serde::{Deserialize, Serialize};
+
+/// The first version whose servers send empty directories, and only the changed chunks of a file.
+pub const DIFFERENCES_SINCE: MeshVersion = MeshVersion(18);
+/// The next ones show when these are acknowledged.
+pub const OMITTED_LISTED_MAX: usize = 3;
+
+/// An entry that is not copied, or only in part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Omitted {
+    /// Within the directory. A long one is cut.
+    pub path: String,
+    /// Such as "a link".
+    pub what: String,
+}
 
 /// One directory or SQLite database on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesSeen {
     pub files: u32,
     pub bytes: u64,
-    /// Links, devices and SQLite databases, which are not copied.
+    /// The entries that are not copied, or only in part.
     pub skipped: u32,
     /// Changes of other servers that it knows of, and has yet to copy.
     pub waiting: u32,
@@ -46,6 +61,9 @@ pub struct FilesSeen {
     /// The index of the last request that it has carried out, and the result.
     #[serde(default, skip_serializing_if = "is_default")]
     pub answer: Option<(u64, FilesAnswer)>,
+    /// The first of the skipped entries that the site does not acknowledge.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub omitted: Vec<Omitted>,
 }
 
 impl FilesSeen {

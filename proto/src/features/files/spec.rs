@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 const SYSTEM_PATHS: &str = "/bin /boot /dev /etc /lib /lib64 /proc /run /sbin /sys /usr /var/lib/dpkg /var/lib/stead /var/lib/systemd \
     /var/lib/docker/containers /var/lib/docker/volumes/metadata.db /var/spool";
 
+/// Of `exclude`, and of `acknowledged`.
+const INNER_PATHS_MAX: usize = 32;
+
 /// One directory, SQLite database or Redis, which the named servers keep equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesSpec {
@@ -27,6 +30,9 @@ pub struct FilesSpec {
     pub kind: FilesKind,
     #[serde(default, skip_serializing_if = "is_default")]
     pub intake: Intake,
+    /// Paths within it at which, or below which, the operator accepts that something is not copied.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acknowledged: Vec<String>,
 }
 
 /// What a directory takes from another server.
@@ -58,13 +64,36 @@ pub enum FilesKind {
     /// Each server may write to it.
     Directory,
     /// The holder of this endpoint writes to it. The first server in `on` has the database that is adopted.
-    Sqlite { endpoint: Name },
+    Sqlite {
+        endpoint: Name,
+    },
     /// The same for what Redis or Valkey saves in a directory. `service` is the job that runs it.
-    Redis { endpoint: Name, service: Name },
+    Redis {
+        endpoint: Name,
+        service: Name,
+    },
+    Mirror(Mirror),
+}
+
+/// A directory that only the holder writes, and that the others copy exactly.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mirror {
+    pub endpoint: Name,
+    /// Paths within it that each server keeps for itself.
+    pub exclude: Vec<String>,
+    pub owners: Owners,
+}
+
+/// What stays the same of a file's user and group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Owners {
+    Names,
+    /// The server's names mean nothing in a container.
+    Numbers,
 }
 
 impl Site {
-    /// The data of SQLite and Redis that the holder of `endpoint` writes.
+    /// The mirrors, and the data of SQLite and Redis, that the holder of `endpoint` writes.
     pub fn files_written_by(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
         let is_of = move |spec: &FilesSpec| spec.writer() == Some(endpoint);
         self.files.iter().filter(move |(_, spec)| is_of(spec)).map(|(name, _)| name)
@@ -95,6 +124,27 @@ impl FilesSpec {
         matches!(self.kind, FilesKind::Sqlite { .. })
     }
 
+    #[must_use]
+    pub const fn mirror(&self) -> Option<&Mirror> {
+        if let FilesKind::Mirror(mirror) = &self.kind { Some(mirror) } else { None }
+    }
+
+    /// Whether a section for this path would copy the same files again.
+    fn covers(&self, inner: &Self) -> bool {
+        let Some(rest) = inner.path.strip_prefix(&self.path).filter(|_| is_plain_path(&self.path)) else {
+            return false;
+        };
+        let Some(rest) = rest.strip_prefix('/') else { return rest.is_empty() };
+        match self.mirror() {
+            Some(mirror) => {
+                let directory = if inner.is_sqlite() { parent_of(rest) } else { rest };
+                !mirror.exclude.iter().any(|excluded| is_within(directory, excluded))
+            }
+            // A directory skips the databases in it.
+            None => !inner.is_sqlite(),
+        }
+    }
+
     /// The key of site.toml that has the path.
     #[must_use]
     pub const fn path_key(&self) -> &'static str {
@@ -102,6 +152,7 @@ impl FilesSpec {
             FilesKind::Directory => "path",
             FilesKind::Sqlite { .. } => "sqlite",
             FilesKind::Redis { .. } => "redis",
+            FilesKind::Mirror(_) => "mirror",
         }
     }
 
@@ -110,6 +161,7 @@ impl FilesSpec {
     pub const fn writer(&self) -> Option<&Name> {
         match &self.kind {
             FilesKind::Sqlite { endpoint } | FilesKind::Redis { endpoint, .. } => Some(endpoint),
+            FilesKind::Mirror(mirror) => Some(&mirror.endpoint),
             FilesKind::Directory => None,
         }
     }
@@ -118,10 +170,7 @@ impl FilesSpec {
 /// Whether `root = true` is allowed for a directory. Home directories and hidden ones have keys and programs of root.
 #[must_use]
 pub fn may_belong_to_root(directory: &str) -> bool {
-    let overlaps = |system| is_within(directory, system) || is_within(system, directory);
-    directory.matches('/').count() > 1
-        && !directory.contains("/.")
-        && !SYSTEM_PATHS.split_whitespace().any(overlaps)
+    directory.matches('/').count() > 1 && !directory.contains("/.") && !overlaps_system(directory)
 }
 
 pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl FnMut(String, String)) {
@@ -171,16 +220,42 @@ pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl F
                     .into(),
             );
         }
-        let is_inside = |outer: &FilesSpec| {
-            let rest = spec.path.strip_prefix(&outer.path).filter(|_| is_plain_path(&outer.path));
-            // A directory skips the databases in it.
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') && !spec.is_sqlite())
-        };
-        if let Some((other, _)) = all.iter().find(|(other, outer)| *other != name && is_inside(outer)) {
+        check_inner_paths(spec, &mut report_error);
+        if let Some((other, _)) = all.iter().find(|(other, outer)| *other != name && outer.covers(spec)) {
             report_error(path_key, format!("[files.{other}] covers this path; remove one of them"));
         }
         if !FILES_EVERY_MS.contains(&spec.every_ms) {
             report_error("every", "choose between 1 second and 1 hour".into());
         }
     }
+}
+
+fn check_inner_paths(spec: &FilesSpec, report_error: &mut impl FnMut(&str, String)) {
+    let is_inner = |path: &String| path == "." || super::FilePath::try_from(path.as_bytes().to_vec()).is_ok();
+    if spec.acknowledged.len() > INNER_PATHS_MAX || !spec.acknowledged.iter().all(is_inner) {
+        report_error(
+            "acknowledged",
+            format!("write up to {INNER_PATHS_MAX} paths within the directory, such as \"media/old\""),
+        );
+    }
+    let Some(Mirror { exclude, .. }) = spec.mirror() else { return };
+    if exclude.len() > INNER_PATHS_MAX || !exclude.iter().all(|path| is_plain_path(&format!("/{path}"))) {
+        report_error(
+            "exclude",
+            format!(
+                "write up to {INNER_PATHS_MAX} paths within the directory, without patterns, such as \"cache\""
+            ),
+        );
+    }
+    if overlaps_system(&spec.path) && !spec.intake.root {
+        report_error(
+            "mirror",
+            "another server could change the system through this path; name only the application's data"
+                .into(),
+        );
+    }
+}
+
+fn overlaps_system(directory: &str) -> bool {
+    SYSTEM_PATHS.split_whitespace().any(|system| is_within(directory, system) || is_within(system, directory))
 }

@@ -150,18 +150,23 @@ impl Facts<'_> {
             let planned = self.holder.filter(|(holder, _)| *holder == self.me).map_or(0, |(_, index)| index);
             (next.generation, next.author) = (latest.saturating_add(1).max(planned), self.me);
         }
-        next.sequence = next.sequence.saturating_add(1);
-        let before = next.changes.remove(&self.me).unwrap_or_default();
-        // The lowest numbers are those of servers that were replaced long ago.
-        while next.changes.len() >= AUTHORS_MAX {
-            next.changes.pop_first();
-        }
-        next.changes.insert(self.me, self.unix_ms.max(before.saturating_add(1)));
+        next.add_change(self.me, self.unix_ms);
         next
     }
 }
 
 impl Version {
+    /// Makes it that of the next snapshot.
+    pub fn add_change(&mut self, author: NodeId, unix_ms: u64) {
+        self.sequence = self.sequence.saturating_add(1);
+        let before = self.changes.remove(&author).unwrap_or_default();
+        // The lowest numbers are those of servers that were replaced long ago.
+        while self.changes.len() >= AUTHORS_MAX {
+            self.changes.pop_first();
+        }
+        self.changes.insert(author, unix_ms.max(before.saturating_add(1)));
+    }
+
     /// When its author made it, by that server's clock.
     #[must_use]
     pub fn unix_ms(&self) -> u64 {

@@ -241,7 +241,7 @@ impl Mesh {
             FilesKind::Redis { endpoint, service } => {
                 endpoint == name && !matches!(self.health.service(service), Some(ServiceSeen::Down(_)))
             }
-            FilesKind::Directory | FilesKind::Sqlite { .. } => false,
+            FilesKind::Directory | FilesKind::Sqlite { .. } | FilesKind::Mirror(_) => false,
         })
     }
 

@@ -98,7 +98,14 @@ impl DatabaseLab {
     /// Adds a directory or a database on a and b to the site.
     pub fn share(&mut self, name: &str, path: &str, kind: FilesKind, every_ms: u32) -> anyhow::Result<()> {
         let (name, on): (Name, _) = (name.parse()?, vec!["a".parse()?, "b".parse()?]);
-        let spec = FilesSpec { intake: Intake::default(), on, path: path.into(), every_ms, kind };
+        let spec = FilesSpec {
+            acknowledged: Vec::new(),
+            intake: Intake::default(),
+            on,
+            path: path.into(),
+            every_ms,
+            kind,
+        };
         self.until("the site has the files", |lab| {
             lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
         })

@@ -99,6 +99,7 @@ fn adopt(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let (name, spec) = (
         "uploads".parse::<stead_proto::id::Name>()?,
         FilesSpec {
+            acknowledged: Vec::new(),
             intake: Intake::default(),
             on,
             path: format!("{HOME}/uploads"),

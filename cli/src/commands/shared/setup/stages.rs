@@ -91,8 +91,11 @@ impl Stage {
         site.backups.clear();
         // The standby has no web server yet, and no container is a job.
         site.certificates.values_mut().for_each(|certificate| certificate.reload = None);
-        for (_, redis) in site.files.extract_if(.., |_, spec| matches!(spec.kind, FilesKind::Redis { .. })) {
-            site.release.iter_mut().for_each(|release| _ = release.ignore.insert(redis.path.clone()));
+        for (_, of_job) in site
+            .files
+            .extract_if(.., |_, spec| matches!(spec.kind, FilesKind::Redis { .. } | FilesKind::Mirror(_)))
+        {
+            site.release.iter_mut().for_each(|release| _ = release.ignore.insert(of_job.path.clone()));
         }
         site.pages = site
             .endpoints

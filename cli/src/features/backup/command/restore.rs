@@ -108,6 +108,11 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
     let restored = Restored { snapshot: view::snapshot(&host, &snapshot), file: file.to_string() };
     let database = state.site.databases.get(&spec.of);
     let next = match database.map(DatabaseSpec::engine) {
+        None if state.site.files.get(&spec.of).is_some_and(|files| files.mirror().is_some()) => {
+            format!(
+                "Unpack it as root into an empty directory:\n  tar --extract --acls --xattrs --directory DIRECTORY --file {file}"
+            )
+        }
         None => {
             format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
         }

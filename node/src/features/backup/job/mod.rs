@@ -199,7 +199,7 @@ impl Job {
 
     async fn open(&self, source: NodeId, fetch: Fetch) -> Result<Dump, Error> {
         if source == self.context.me {
-            return Dump::local(&self.context.state(), &self.name, fetch).await;
+            return Dump::local(&self.context.state(), &self.context.data_dir, &self.name, fetch).await;
         }
         Ok(Dump::remote(self.shared.call.clone(), source, &self.name, fetch))
     }

@@ -155,7 +155,14 @@ mod tests {
             let snapshot =
                 std::fs::File::create(directory.path().join(format!(".stead-{name}.snapshot"))).unwrap();
             let path = path.display().to_string();
-            let spec = FilesSpec { on: Vec::new(), path, every_ms: 5_000, kind, intake: Intake::default() };
+            let spec = FilesSpec {
+                acknowledged: Vec::new(),
+                on: Vec::new(),
+                path,
+                every_ms: 5_000,
+                kind,
+                intake: Intake::default(),
+            };
             let script = archive_script(&spec);
             let archive = || {
                 std::process::Command::new("sh")

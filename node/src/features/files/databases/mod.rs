@@ -36,7 +36,7 @@ use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
-use super::job::{Job, PATIENCE, silence_text};
+use super::job::{CURRENT_FOR, Job, PATIENCE, SILENCE_LASTS_AFTER, silence_text};
 use super::messages::{Answer, Question};
 use crate::base::clock;
 pub(crate) use contents::FIRST_DAMAGE;
@@ -50,10 +50,6 @@ use transfer::Unit;
 const PAUSE_PER_WORK: u32 = 4;
 /// Harmless changes from SQLite's log begin the next round after one part in so many of the usual pause.
 const HASTE: u32 = 10;
-/// Agents that have started are connected by then.
-const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
-/// A new holder whose snapshot was the latest this recently lacks only the old one's last changes.
-const CURRENT_FOR: Duration = Duration::from_secs(60);
 /// How often the time of a snapshot that is still the latest is renewed.
 const TOUCH_EVERY: Duration = Duration::from_secs(60);
 

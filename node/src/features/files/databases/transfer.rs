@@ -76,7 +76,15 @@ impl Offer {
             }
             (Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. }, None)
             | (
-                Question::Changes(_) | Question::Read { .. } | Question::ReadMany(_) | Question::HasTaken(_),
+                Question::Changes(_)
+                | Question::Read { .. }
+                | Question::ReadMany(_)
+                | Question::HasTaken(_)
+                | Question::Listing(_)
+                | Question::ListingFrom(_)
+                | Question::BlocksAt(_)
+                | Question::ReadUnless { .. }
+                | Question::EmptyDirectories { .. },
                 _,
             ) => Answer::Unready,
         }

@@ -5,7 +5,7 @@
 
 mod scan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -17,21 +17,22 @@ use std::time::Instant;
 use stead_proto::features::files::brake::Turnover;
 use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::undo::{Deed, Undo};
-use stead_proto::features::files::{Content, Entry, FilePath, Merge};
+use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Merge};
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
 
 use super::batch::Batch;
 use super::index::{Index, Known};
 use super::intake::Receiver;
-use super::messages::{Answer, CHUNK_BYTES, Cursor, FILES_PER_READ_MAX, Question, Taken};
+use super::messages::{Answer, CHUNK_BYTES, Cursor, EmptyDirectories, FILES_PER_READ_MAX, Question, Taken};
+use super::omissions::{self, Omission};
 use super::trash::{Trash, make_directory};
 use super::tree::{Staged, Tree, Unusable, length};
-use super::watcher::Watcher;
+use super::watcher::{Paths, Watcher, directories_above};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
 pub(super) use scan::{Braking, Scan};
-use scan::{Lost, may_belong_to_database};
+use scan::{Lost, is_part_of, may_belong_to_database};
 
 pub(super) struct Replica {
     me: NodeId,
@@ -43,6 +44,8 @@ pub(super) struct Replica {
     watcher: Mutex<Watcher>,
     /// Whether a peer has said that it has new changes.
     is_hurried: AtomicBool,
+    /// Whether the others get this server's empty directories.
+    pub(super) is_holder: AtomicBool,
 }
 
 /// How far this server has come with one peer's changes.
@@ -67,7 +70,9 @@ struct Inner {
     /// When a scan last looked at everything.
     all_scanned_at: Option<Instant>,
     /// The paths that are not copied.
-    skipped: BTreeSet<Vec<u8>>,
+    skipped: BTreeMap<Vec<u8>, Omission>,
+    directories: Paths,
+    empty: EmptyDirectories,
     /// The stamps with which files have arrived, until a scan has confirmed them.
     installed: BTreeMap<FilePath, Stamp>,
     /// The index has files of a batch whose names a power cut could undo.
@@ -104,11 +109,29 @@ impl Replica {
             inner: Inner { index, run: crate::base::random::number(), ..Inner::default() }.into(),
             watcher: Mutex::default(),
             is_hurried: AtomicBool::new(false),
+            is_holder: AtomicBool::new(false),
         }
     }
 
     pub(super) fn with_index<T>(&self, read: impl FnOnce(&Index) -> T) -> T {
         read(&self.inner().index)
+    }
+
+    /// A report with nothing but what is not copied. `databases` have sections of their own.
+    pub(super) fn omissions(&self, acknowledged: &[String], databases: &[&str]) -> FilesSeen {
+        let skipped = &self.inner().skipped;
+        let others =
+            skipped.iter().filter(|(path, _)| !databases.iter().any(|database| is_part_of(path, database)));
+        omissions::seen(acknowledged, others.map(|(path, why)| (path.as_slice(), *why)))
+    }
+
+    /// This server's chunk of a file, unless it is the last.
+    pub(super) fn full_chunk(&self, path: &FilePath, offset: u64) -> Option<Vec<u8>> {
+        self.known(path)?
+            .entry
+            .content
+            .filter(|content| content.bytes >= offset.saturating_add(CHUNK_BYTES))?;
+        read_chunk(&self.tree().ok()?.read(path).ok()??, offset, CHUNK_BYTES).ok()
     }
 
     /// Also forgets old deletions, and empties the trash of old files.
@@ -171,6 +194,15 @@ impl Replica {
                 drop(inner);
                 Answer::Data(self.read_for_peer(&tree, path, *offset, CHUNK_BYTES))
             }
+            Question::ReadUnless { path, offset, hash } => {
+                drop(inner);
+                let data = self.read_for_peer(&tree, path, *offset, CHUNK_BYTES);
+                if blake3::hash(&data) == *hash { Answer::Same } else { Answer::Data(data) }
+            }
+            Question::EmptyDirectories { unless } => {
+                let is_news = self.is_holder.load(Ordering::Relaxed) && *unless != Some(inner.empty.edition);
+                if is_news { Answer::EmptyDirectories(inner.empty.clone()) } else { Answer::Same }
+            }
             Question::ReadMany(files) => {
                 drop(inner);
                 let mut left_bytes = CHUNK_BYTES;
@@ -194,9 +226,13 @@ impl Replica {
                     Some(_) | None => Taken::NotYet,
                 })
             }
-            Question::Version | Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. } => {
-                Answer::Unready
-            }
+            Question::Version
+            | Question::Snapshot
+            | Question::Blocks { .. }
+            | Question::Pages { .. }
+            | Question::Listing(_)
+            | Question::ListingFrom(_)
+            | Question::BlocksAt(_) => Answer::Unready,
         }
     }
 
@@ -338,6 +374,13 @@ impl Replica {
         let tree = self.tree()?;
         let lost = self.inner().lost.clone();
         self.receiver.begin_filling()?;
+        for path in self.inner().empty.paths.clone() {
+            for above in directories_above(path.as_bytes()).filter_map(|above| above.to_vec().try_into().ok())
+            {
+                tree.make_directory(&above)?;
+            }
+            tree.make_directory(&path)?;
+        }
         for path in lost.keys() {
             if let Some(older) = tree.read(path)? {
                 self.trash().keep_for(index, path, older)?;

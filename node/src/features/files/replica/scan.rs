@@ -10,14 +10,16 @@ use stead_proto::features::files::brake::{Losses, is_lasting};
 use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::limits::FILES_MAX;
 
-use super::{Inner, Replica, mode_of, read_chunk};
+use super::{Inner, Replica, read_chunk};
 use crate::base::clock;
 use crate::base::disk::{Stamp, explain};
 use crate::features::files::SQLITE_MAGIC;
+use crate::features::files::empty_directories::take_surplus;
 use crate::features::files::index::Index;
 use crate::features::files::messages::CHUNK_BYTES;
+use crate::features::files::omissions::Omission;
 use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
-use crate::features::files::watcher::{Paths, Watcher, directories_above, is_below};
+use crate::features::files::watcher::{Paths, Watcher, at_or_below, directories_above, is_below};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];
@@ -40,7 +42,6 @@ pub(in crate::features::files) enum Braking {
 
 #[derive(Debug, Default)]
 pub(in crate::features::files) struct Scan {
-    pub(in crate::features::files) skipped: u32,
     /// The first file that cannot be read.
     pub(in crate::features::files) failure: Option<String>,
     /// If it has looked at everything: the time that this takes even if nothing has changed.
@@ -101,11 +102,7 @@ impl Replica {
         };
         let (doubtful, mut lost) = self.doubtful(paths.as_ref(), &walk.files, braking);
         let cost = paths.is_none().then(|| begun.elapsed());
-        let is_unseen = |path: &Vec<u8>| {
-            paths.as_ref().is_some_and(|paths| !paths.contains(path.as_slice()) && !is_below(paths, path))
-        };
-        self.inner_mut().skipped.retain(is_unseen);
-        self.inner_mut().skipped.extend(walk.skipped);
+        self.note_other_entries(tree, paths.as_ref(), &walk);
         let mut failure = walk.failure.or(self.examine(tree, doubtful, &mut lost));
         let link = if braking == Braking::Off { None } else { self.link_above(&lost) };
         let losses =
@@ -125,8 +122,28 @@ impl Replica {
             inner.files = inner.index.contents().count();
         }
         inner.lost = lost;
-        let skipped = inner.skipped.len().try_into().unwrap_or(u32::MAX);
-        Ok(Scan { skipped, failure, cost, is_held: losses == Losses::Hold, link })
+        if is_changed || cost.is_some() {
+            list_empty_directories(inner);
+        }
+        Ok(Scan { failure, cost, is_held: losses == Losses::Hold, link })
+    }
+
+    /// Takes note of the directories, and of what is not copied. `walk` has all at `paths`, or all there is.
+    fn note_other_entries(&self, tree: &Tree, paths: Option<&Paths>, walk: &Walk) {
+        let is_unseen =
+            |path: &[u8]| paths.is_some_and(|paths| !paths.contains(path) && !is_below(paths, path));
+        let mut skipped = walk.skipped.clone();
+        let programs =
+            walk.executable.iter().filter(|path| !self.receiver.rules.executable && is_program(tree, path));
+        skipped.extend(programs.map(|path| (path.as_bytes().into(), Omission::ExecuteBit)));
+        skipped.extend(walk.of_other_users.iter().map(|path| (path.as_bytes().into(), Omission::Owner)));
+        let inner = &mut *self.inner_mut();
+        inner.skipped.retain(|path, _| is_unseen(path));
+        inner.skipped.extend(skipped);
+        if paths.is_none_or(|paths| !paths.is_empty()) {
+            inner.directories.retain(|path| is_unseen(path.as_bytes()));
+            inner.directories.extend(walk.subdirectories.iter().cloned());
+        }
     }
 
     /// `None` unless it is enough to look at the changed and the lost paths.
@@ -196,7 +213,7 @@ impl Replica {
             paths.into_iter().flat_map(|paths| paths.iter().filter(|top| !is_below(paths, top.as_bytes())));
         let everything = paths.is_none().then_some(&index.files).into_iter().flatten();
         let missing = everything
-            .chain(tops.flat_map(|top| index.at_or_below(top)))
+            .chain(tops.flat_map(|top| at_or_below(&index.files, top)))
             .filter(|(path, known)| known.entry.content.is_some() && !listed.contains_key(path));
         let all = missing.map(|(path, _)| path.clone()).chain(changed);
         (all.filter(|path| !still_lost.contains_key(path)).collect(), still_lost)
@@ -209,11 +226,13 @@ impl Replica {
     }
 
     fn examine_as_owner(&self, tree: &Tree, paths: Vec<FilePath>, lost: &mut Lost) -> Option<String> {
-        let (is_new, mut failure) = (self.inner().index.sequence == 0, None);
+        let (is_new, mut failure) = (self.inner().index.files.is_empty(), None);
         for path in paths {
             let before = self.known(&path).and_then(|known| known.entry.content);
             match self.look(tree, &path) {
-                Ok(Found::Database) => drop(self.inner_mut().skipped.insert(path.as_bytes().into())),
+                Ok(Found::Database) => {
+                    self.inner_mut().skipped.insert(path.as_bytes().into(), Omission::Database);
+                }
                 Ok(Found::Nothing) if before.is_some() => drop(lost.insert(path, None)),
                 Ok(Found::File(now, stamp)) if before.is_some_and(|before| is_reverted(&before, &now)) => {
                     lost.insert(path, stamp);
@@ -237,7 +256,9 @@ impl Replica {
         let Inner { index, skipped, .. } = &*self.inner();
         let mut present = None;
         for path in lost.keys() {
-            let Some(link) = directories_above(path.as_bytes()).find(|above| skipped.contains(*above)) else {
+            let Some(link) =
+                directories_above(path.as_bytes()).find(|above| skipped.get(*above) == Some(&Omission::Link))
+            else {
                 continue;
             };
             let present = present.get_or_insert_with(|| present_hashes(index, lost));
@@ -336,9 +357,34 @@ impl Replica {
             bytes += length(&chunk);
         }
         let modified_unix_ms = modified_unix_ms(&found);
-        let mode = mode_of(&found);
+        let mode = tree.mode_to_send(&found);
         Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
     }
+}
+
+fn list_empty_directories(Inner { index, directories, empty, lost, skipped, .. }: &mut Inner) {
+    let has_file = |path| at_or_below(&index.files, path).any(|(_, known)| known.entry.content.is_some());
+    let mut paths: Paths = directories.iter().filter(|path| !has_file(*path)).cloned().collect();
+    // They may have gone in a mistake that is held.
+    if !lost.is_empty() {
+        paths.extend(empty.paths.iter().cloned());
+    }
+    skipped.retain(|_, why| *why != Omission::EmptyDirectory);
+    skipped.extend(
+        take_surplus(&mut paths).iter().map(|path| (path.as_bytes().into(), Omission::EmptyDirectory)),
+    );
+    if paths != empty.paths {
+        (empty.edition, empty.paths) = (crate::base::random::number(), paths);
+        // A planned move then waits for the list.
+        index.sequence += 1;
+    }
+    empty.index = index.id;
+}
+
+/// Many pictures have an execute bit too, and do not need it.
+fn is_program(tree: &Tree, path: &FilePath) -> bool {
+    let start = tree.read(path).ok().flatten().and_then(|file| read_chunk(&file, 0, 4).ok());
+    start.is_some_and(|start| start.starts_with(b"#!") || start == b"\x7fELF")
 }
 
 fn present_hashes(index: &Index, lost: &Lost) -> BTreeSet<[u8; 32]> {
@@ -352,6 +398,11 @@ fn is_reverted(before: &Content, now: &Content) -> bool {
 
 pub(super) fn may_belong_to_database(path: &FilePath) -> bool {
     SQLITE_ENDINGS.iter().any(|ending| path.as_bytes().ends_with(ending))
+}
+
+pub(super) fn is_part_of(path: &[u8], database: &str) -> bool {
+    path.strip_prefix(database.as_bytes())
+        .is_some_and(|ending| ending.is_empty() || SQLITE_ENDINGS.contains(&ending))
 }
 
 /// Whether the name without its ending is that of a database.

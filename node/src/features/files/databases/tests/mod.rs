@@ -436,6 +436,7 @@ impl Server {
 
     fn at(directory: tempfile::TempDir) -> Self {
         let spec = FilesSpec {
+            acknowledged: Vec::new(),
             on: Vec::new(),
             path: directory.path().join(NAME).display().to_string(),
             every_ms: 5_000,

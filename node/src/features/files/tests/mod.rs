@@ -1,5 +1,7 @@
 //! Servers with real directories, which call each other directly.
 
+mod fidelity;
+
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -214,9 +216,9 @@ fn only_the_first_scan_looks_at_everything_and_the_others_miss_nothing() {
         assert_eq!(all[0].files(), all[1].files());
     }
     symlink("1", all[0].path("2027/link")).unwrap();
-    assert_eq!([(); 2].map(|()| all[0].replica.scan(Braking::On).unwrap().skipped), [1, 1]);
+    assert_eq!([(); 2].map(|()| all[0].skipped()), [1, 1]);
     fs::remove_file(all[0].path("2027/link")).unwrap();
-    assert_eq!(all[0].replica.scan(Braking::On).unwrap().skipped, 0);
+    assert_eq!(all[0].skipped(), 0);
 }
 
 #[test]
@@ -518,7 +520,7 @@ fn links_and_sqlite_databases_are_neither_copied_nor_replaced() {
     all[1].write("shop.db", "");
     symlink("/etc/hostname", all[0].path("link")).unwrap();
     settle(&mut all);
-    assert_eq!(all[0].replica.scan(Braking::On).unwrap().skipped, 3);
+    assert_eq!(all[0].skipped(), 3);
     assert_eq!(all.map(|server| (server.files().len(), server.files()["shop.db"].len())), [(2, 17), (1, 0)]);
 }
 
@@ -652,6 +654,11 @@ fn settle(all: &mut [Server]) {
 }
 
 impl Server {
+    fn skipped(&self) -> u32 {
+        self.replica.scan(Braking::On).unwrap();
+        self.replica.omissions(&[], &[]).skipped
+    }
+
     fn scan(&mut self) {
         assert_eq!(self.replica.scan(Braking::On).unwrap().failure, None);
         if std::mem::replace(&mut self.run, self.replica.run()) != self.run {

@@ -1,0 +1,96 @@
+//! Takes a snapshot of the original while the application writes: read ahead, and pause the jobs only for the last difference.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use super::copy::LocalCopy;
+use crate::base::sys::BACKGROUND_NICENESS;
+use crate::features::jobs::{PAUSE_MAX, Writers};
+
+/// Each pass reads what has changed during the one before. The pause comes when so many were hardly shorter.
+const SLOW_PASSES_MAX: usize = 2;
+const TOO_SLOW: &str = "a short pause does not suffice to read all changes. Add large files to `exclude`, or check the server's load";
+/// After a pause the jobs run so many times as long, so long pauses are rare.
+const RUN_PER_PAUSE: u32 = 50;
+
+pub(super) struct Capture {
+    pub(super) next_pause: Instant,
+    /// Why the last try has failed, until one succeeds. It names the first path, because each new text is a line in the incident.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Capture {
+    pub(super) fn new() -> Self {
+        Self { next_pause: Instant::now(), obstacle: None }
+    }
+
+    /// Returns whether `copy` has a new present state. Two pauses are at least `gap_min` apart.
+    pub(super) fn run(
+        &mut self,
+        copy: &mut LocalCopy,
+        writers: &Writers,
+        gap_min: Duration,
+    ) -> io::Result<bool> {
+        let begun = Instant::now();
+        if copy.pass(&writers.processes(), None)? {
+            return self.conclude(copy, begun);
+        }
+        // On a busy server, a thread that yields to the application would never catch up with it. It may lack the right to this.
+        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), 0);
+        let captured = self.catch_up(copy, writers, gap_min);
+        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), BACKGROUND_NICENESS);
+        captured
+    }
+
+    fn catch_up(&mut self, copy: &mut LocalCopy, writers: &Writers, gap_min: Duration) -> io::Result<bool> {
+        let (mut shortest, mut slow_passes) = (Duration::MAX, 0);
+        while slow_passes < SLOW_PASSES_MAX {
+            let begun = Instant::now();
+            if copy.pass(&writers.processes(), None)? {
+                return self.conclude(copy, begun);
+            }
+            let took = begun.elapsed();
+            if took >= shortest / 4 * 3 {
+                slow_passes += 1;
+            }
+            shortest = shortest.min(took);
+        }
+        if shortest > PAUSE_MAX {
+            return self.fail(copy, TOO_SLOW);
+        }
+        let begun = Instant::now();
+        if begun < self.next_pause {
+            return Ok(false);
+        }
+        let paused = writers.pause().map(|_pause| copy.pass(&writers.processes(), Some(begun + PAUSE_MAX)));
+        let took = begun.elapsed();
+        tracing::debug!(took_us = took.as_micros(), "paused the jobs for a snapshot");
+        self.next_pause = Instant::now() + (took.min(PAUSE_MAX) * RUN_PER_PAUSE).max(gap_min);
+        match paused {
+            Ok(Ok(true)) => self.conclude(copy, begun),
+            Ok(Ok(false)) | Err(_) if took >= PAUSE_MAX => self.fail(copy, TOO_SLOW),
+            Ok(Ok(false)) => self
+                .fail(copy, "its writer is no job. Give that run = \"holder\", or add the path to `exclude`"),
+            Ok(Err(error)) => Err(error),
+            Err(_) => self.fail(
+                copy,
+                "the jobs cannot be paused. That needs cgroup v2, and one move after an upgrade of stead",
+            ),
+        }
+    }
+
+    fn conclude(&mut self, copy: &mut LocalCopy, begun: Instant) -> io::Result<bool> {
+        self.obstacle = None;
+        copy.conclude(begun).map(|()| true)
+    }
+
+    fn fail(&mut self, copy: &mut LocalCopy, why: &str) -> io::Result<bool> {
+        let scanner = copy.scanner()?;
+        // That forgets the files which have come and gone.
+        scanner.manifest()?;
+        if !self.obstacle.as_ref().is_some_and(|text| text.ends_with(why)) {
+            self.obstacle = scanner.busy.as_ref().map(|path| format!("{path} keeps changing, and {why}"));
+        }
+        Ok(false)
+    }
+}

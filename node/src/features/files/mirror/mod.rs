@@ -1,0 +1,409 @@
+//! The thread of a mirror. The holder takes snapshots of its directory, and each standby switches from one to the next as a whole.
+//! `stead_proto::features::files::mirror` decides who takes whose.
+//!
+//! **Invariant.** The endpoint's jobs do not start before this thread allows it, and it changes the directory only while none runs.
+
+mod accounts;
+pub(super) mod archive;
+mod capture;
+mod copy;
+mod disk;
+mod fetch;
+mod history;
+mod loss;
+mod manifest;
+mod offer;
+mod open_files;
+mod peers;
+mod plan;
+mod report;
+mod requests;
+mod root_inputs;
+mod scanner;
+mod spool;
+mod staging;
+mod take;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use stead_proto::features::files::handover::{Obstacle, Round, Sending};
+use stead_proto::features::files::mirror::{Facts, Role, Step};
+use stead_proto::features::files::spec::{Mirror, Owners};
+use stead_proto::id::NodeId;
+use tokio::runtime::Runtime;
+
+use super::brake::{self, Brake};
+use super::job::{CURRENT_FOR, Job, Remote, SILENCE_LASTS_AFTER};
+use super::trash::Trash;
+use crate::base::clock;
+use crate::features::jobs::{self, Writers};
+use accounts::Accounts;
+use archive::Marker;
+use capture::Capture;
+use copy::{LocalCopy, Settings};
+use fetch::Listed;
+pub(super) use offer::Offer;
+use peers::Peers;
+use scanner::Scanner;
+use take::{Cause, Outcome, Target};
+
+/// A snapshot is followed by a pause so many times as long.
+const PAUSE_PER_WORK: u32 = 4;
+/// An event begins the next round after one part in so many of the usual pause.
+const HASTE: u32 = 5;
+/// A long copy reports its progress so often.
+const FETCH_FOR: Duration = Duration::from_secs(10);
+/// How long an answer is waited for: usually, and while visitors wait.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_SOON_WITHIN: Duration = Duration::from_millis(700);
+/// A new holder that gets no further for so long starts with what it has.
+const CATCH_UP_WITHIN: Duration = SILENCE_LASTS_AFTER;
+/// For one whose copy may be old. Its peer may have just booted, and still read its files.
+const CATCH_UP_EXTRA: Duration = Duration::from_secs(110);
+/// At first or on a full disk, and later.
+const TIDY_EVERY: [Duration; 2] = [Duration::from_secs(150), Duration::from_secs(1_800)];
+const ROOT_INPUTS_EVERY: Duration = Duration::from_secs(60);
+
+struct Mirroring<'a> {
+    job: &'a Job,
+    runtime: &'a Runtime,
+    spec: &'a Mirror,
+    copy: LocalCopy,
+    writers: Writers,
+    peers: Peers,
+    capture: Capture,
+    brake: Brake,
+    role: Role,
+    role_since: Instant,
+    sending: Option<Sending>,
+    following: Following,
+    /// Until when a new holder tries to catch up.
+    catch_up_until: Instant,
+    /// Only an urgent round begins before.
+    rest_until: Instant,
+}
+
+/// What a server remembers from one snapshot that it takes to the next.
+#[derive(Default)]
+struct Following {
+    listed: Option<Listed>,
+    /// Of the last try.
+    outcome: Option<Outcome>,
+    /// Those of this server when it last took one, and the paths whose accounts were missing.
+    accounts: Option<Accounts>,
+    without_account: Vec<Vec<u8>>,
+    root_inputs_checked_at: Option<Instant>,
+    waits_for_backup: bool,
+}
+
+/// Ends when the settings change, or the agent ends.
+pub(super) fn run(job: &Job, runtime: &Runtime, offer: Arc<Offer>, home: &Path) {
+    let Some(spec) = job.spec.mirror() else { return };
+    let mut mirroring = Mirroring::new(job, runtime, spec, offer, home);
+    let (mut problem, mut tidied_at) = (None, Instant::now());
+    while job.is_wanted() {
+        let result = mirroring.round();
+        let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        job.report(mirroring.seen(result.err()), &mut problem);
+        let [soonest, latest] = TIDY_EVERY;
+        let tidy_after =
+            if is_full { soonest } else { (mirroring.peers.since.elapsed() / 2).clamp(soonest, latest) };
+        if tidied_at.elapsed() >= tidy_after && !mirroring.do_visitors_wait() {
+            mirroring.tidy();
+            tidied_at = Instant::now();
+        }
+        let rest = mirroring.rest_until.saturating_duration_since(Instant::now());
+        job.pause(job.half().max(rest), || mirroring.is_urgent());
+    }
+    let is_removed = job.context.state().site.files.get(&job.name).is_none_or(|spec| spec.mirror().is_none());
+    let ended = if is_removed {
+        mirroring.writers.forbid().and(mirroring.copy.forget())
+    } else {
+        mirroring.copy.store_cache()
+    };
+    if let Err(error) = ended {
+        tracing::debug!(files = %job.name, %error, "cannot store the state of a mirror");
+    }
+}
+
+impl<'a> Mirroring<'a> {
+    fn new(job: &'a Job, runtime: &'a Runtime, spec: &'a Mirror, offer: Arc<Offer>, home: &Path) -> Self {
+        let settings = Settings {
+            me: job.context.me,
+            is_first: job.is_first(),
+            path: job.spec.path.clone().into(),
+            home: home.into(),
+            exclude: spec
+                .exclude
+                .iter()
+                .filter_map(|path| path.as_bytes().to_vec().try_into().ok())
+                .collect(),
+            intake: job.spec.intake,
+        };
+        let now = Instant::now();
+        Self {
+            job,
+            runtime,
+            spec,
+            copy: LocalCopy::open(settings, offer),
+            writers: Writers::new(&job.context.run_dir, &spec.endpoint, &job.name),
+            peers: Peers::new(),
+            capture: Capture::new(),
+            brake: Brake::load(home),
+            role: Role::Standby,
+            role_since: now,
+            sending: None,
+            following: Following::default(),
+            catch_up_until: now,
+            rest_until: now,
+        }
+    }
+
+    fn round(&mut self) -> io::Result<()> {
+        self.begin_round()?;
+        let looked = if self.copy.record.is_original { Ok(()) } else { self.look() };
+        let patience = if self.do_visitors_wait() { ANSWER_SOON_WITHIN } else { ANSWER_WITHIN };
+        let gives_up = |waited| waited >= patience || role_of(&self.writers) != self.role;
+        self.peers.ask(self.job, self.runtime, self.copy.record.version.as_ref(), &gives_up);
+        if role_of(&self.writers) != self.role {
+            return looked;
+        }
+        let obeyed = self.obey();
+        let done = match self.decide() {
+            Step::Wait => looked,
+            Step::Begin => self.begin(),
+            Step::Publish => self.publish(),
+            Step::Take(peer) => self.take(peer),
+        };
+        if self.role == Role::Writer {
+            self.peers.note_original();
+        } else {
+            self.peers
+                .note_copy(self.copy.usable_version().filter(|_| self.copy.is_whole()), 2 * self.job.half());
+        }
+        if done.is_err() {
+            self.end_sending(Err(Obstacle::CannotRead));
+        } else if !self.copy.record.is_original {
+            // No job has run here, so there is nothing to send.
+            self.end_sending(Ok(()));
+        }
+        let is_held = self.following.outcome == Some(Outcome::Held);
+        self.copy.offer.lock().state.get_or_insert_default().refuses = is_held;
+        let age = self.peers.current_at.filter(|_| self.copy.is_whole()).map(|at| at.elapsed());
+        let marked = Marker::open(&self.copy.settings.home).and_then(|marker| marker.set_current(age));
+        done.and(obeyed).and(marked)
+    }
+
+    fn begin_round(&mut self) -> io::Result<()> {
+        let role = role_of(&self.writers);
+        if std::mem::replace(&mut self.role, role) != role {
+            (self.role_since, self.catch_up_until) = (Instant::now(), Instant::now() + CATCH_UP_WITHIN);
+        }
+        self.sending = self.job.handover().map(|handover| {
+            let begun = self.sending.take().filter(|sending| sending.handover == handover);
+            begun.unwrap_or_else(|| {
+                self.copy.scanner.iter_mut().for_each(Scanner::walk_soon);
+                Sending::new(handover, clock::now())
+            })
+        });
+        let servers = self.job.context.states.borrow().files_servers(&self.job.name);
+        let accounts = self.accounts();
+        let mut offered = self.copy.offer.lock();
+        (offered.is_hurried, offered.accounts) = (false, accounts);
+        offered.state.get_or_insert_default().is_leaving = self.sending.is_some();
+        offered.sent.retain(|node, _| servers.contains(node));
+        drop(offered);
+        self.copy.offer.spool.expire();
+        self.following.outcome.take_if(|outcome| *outcome != Outcome::Held);
+        self.following.waits_for_backup = false;
+        if role == Role::Standby { self.writers.forbid() } else { Ok(()) }
+    }
+
+    /// The first look at a large directory takes long. Jobs that run there already must be able to restart meanwhile.
+    fn look(&mut self) -> io::Result<()> {
+        if self.role == Role::Starting && self.runtime.block_on(self.writers.are_running()) {
+            return Ok(());
+        }
+        let begun = Instant::now();
+        let looked = self.copy.look().map(drop);
+        self.rest_until = Instant::now() + begun.elapsed().min(FETCH_FOR) * PAUSE_PER_WORK;
+        looked
+    }
+
+    fn decide(&self) -> Step {
+        let (me, copy) = (self.job.context.me, &self.copy);
+        let is_last_resort = brake::is_accepted(self.job, me)
+            && copy.usable_version().is_none()
+            && self.peers.versions().is_empty();
+        let has_refused = self.following.outcome == Some(Outcome::Held);
+        let is_chosen = self.role == Role::Starting
+            && (is_last_resort || has_refused || self.runtime.block_on(self.writers.are_running()));
+        let mut peers = self.peers.versions();
+        // This server learns of that request in a moment.
+        peers.retain(|node, _| self.role != Role::Writer || !self.has_later_answer(*node));
+        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
+        let was_current = self.peers.current_at.is_some_and(|at| at.elapsed() < CURRENT_FOR);
+        let extra_time = if was_current { Duration::ZERO } else { CATCH_UP_EXTRA };
+        let facts = Facts {
+            me,
+            role: self.role,
+            holder: holder.map(|(holder, _)| holder),
+            own: copy.usable_version(),
+            is_original: copy.record.is_original,
+            is_whole: copy.is_whole()
+                && (self.role != Role::Standby || self.following.accounts == Some(self.accounts())),
+            was_current,
+            is_chosen,
+            has_tried: Instant::now() >= self.catch_up_until + extra_time,
+            ordered: self.ordered().map(|(peer, _)| peer),
+            peers: &peers,
+            silence: self.peers.silence(),
+        };
+        facts.decide()
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
+        let begun =
+            self.copy.begin(self.peers.versions().values().max(), holder.map_or(0, |(_, index)| index));
+        self.writers.allow()?;
+        self.following = Following::default();
+        self.job.hurry_peers();
+        if self.role == Role::Writer { begun.and(self.publish()) } else { begun }
+    }
+
+    fn publish(&mut self) -> io::Result<()> {
+        let (begun, looked_at) = (Instant::now(), clock::now());
+        let captured = self.capture.run(&mut self.copy, &self.writers, self.job.half());
+        let rest = begun.elapsed().min(FETCH_FOR / PAUSE_PER_WORK) * PAUSE_PER_WORK;
+        // Jobs that have needed a pause will hardly rest before the next.
+        self.rest_until = self.capture.next_pause.max(Instant::now() + rest.max(self.job.half() / HASTE));
+        let is_captured = captured?;
+        let is_new = is_captured && self.copy.publish();
+        if is_new || self.sending.is_some() {
+            self.job.hurry_peers();
+        }
+        let Some(sending) = &mut self.sending else { return Ok(()) };
+        let of_successor = self.peers.states.get(&sending.handover.to);
+        let round = Round {
+            looked_at,
+            has_changed: is_new || !is_captured,
+            own: self.copy.record.version.as_ref(),
+            of_successor: of_successor.map(|state| state.version.as_ref().filter(|_| state.age_ms.is_some())),
+        };
+        let is_refused = of_successor.is_some_and(|state| state.refuses);
+        if let Some(result) = if is_refused { Some(Err(Obstacle::Held)) } else { sending.take(round) } {
+            self.end_sending(result);
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, node: NodeId) -> io::Result<()> {
+        let (ordered, marker) =
+            (self.ordered().map(|(_, cause)| cause), Marker::open(&self.copy.settings.home)?);
+        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
+        let is_needed = ordered.is_some()
+            || holder.is_some_and(|(holder, _)| holder == self.job.context.me)
+            || self.peers.states.get(&node).is_some_and(|state| state.is_leaving);
+        self.following.waits_for_backup = !marker.try_lock() && !is_needed;
+        if self.following.waits_for_backup {
+            return Ok(());
+        }
+        self.check_root_inputs()?;
+        if self.copy.record.is_original || self.following.accounts.is_none() || !self.copy.is_whole() {
+            self.runtime.block_on(self.writers.stop())?;
+        }
+        let (role, accounts) = (role_of(&self.writers), self.accounts());
+        let gives_up = || role_of(&self.writers) != role;
+        let peer = Remote { job: self.job, runtime: self.runtime, node, gives_up: &gives_up };
+        let listed = fetch::latest(&peer, self.following.listed.take())?;
+        if !listed.version.is_plausible(self.copy.record.version.as_ref()) {
+            return Err(io::Error::other("the other server has sent an invalid version"));
+        }
+        let (version, mut manifest) = (listed.version.clone(), listed.manifest.clone());
+        if self.spec.owners == Owners::Names {
+            self.following.without_account = accounts.translate(&listed.accounts, &mut manifest);
+        }
+        self.following.listed = Some(listed);
+        let usual = if brake::is_accepted(self.job, node) { Cause::Decision } else { Cause::Following };
+        let target = Target {
+            version,
+            manifest,
+            cause: ordered.unwrap_or(usual),
+            peer: &peer,
+            end: Instant::now() + FETCH_FOR,
+        };
+        match *self.following.outcome.insert(take::prepare(&mut self.copy, target)?) {
+            Outcome::Lacking { arrived: 0, .. } | Outcome::Held => {}
+            Outcome::Lacking { .. } => self.catch_up_until = Instant::now() + CATCH_UP_WITHIN,
+            Outcome::Ready => {
+                take::confirm(&mut self.copy).inspect_err(|_| drop(marker.set_current(None)))?;
+                (self.following.accounts, self.catch_up_until) = (Some(accounts), Instant::now());
+                if let Some(cause) = ordered {
+                    self.answer_like(node, cause)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_root_inputs(&mut self) -> io::Result<()> {
+        if self.following.root_inputs_checked_at.is_some_and(|at| at.elapsed() < ROOT_INPUTS_EVERY) {
+            return Ok(());
+        }
+        let mut files = Vec::new();
+        for (_, target) in self.job.context.state().site.jobs_of(&self.spec.endpoint) {
+            files.extend(self.runtime.block_on(jobs::definition_files(target)));
+        }
+        if let Some(path) = root_inputs::first(&self.copy.settings, files, &root_inputs::SYSTEM_DIRECTORIES) {
+            return Err(io::Error::other(format!("root takes orders from {path:?}. Add it to `exclude`")));
+        }
+        self.following.root_inputs_checked_at = Some(Instant::now());
+        Ok(())
+    }
+
+    fn end_sending(&self, result: Result<(), Obstacle>) {
+        if let Some(sending) = &self.sending {
+            self.job.report_sent(sending.handover, result);
+        }
+    }
+
+    fn accounts(&self) -> Accounts {
+        if self.spec.owners == Owners::Names { Accounts::of_this_server() } else { Accounts::default() }
+    }
+
+    /// A holder that has waited for long has no copy, and haste does not help.
+    fn do_visitors_wait(&self) -> bool {
+        self.job.handover().is_some()
+            || (self.role == Role::Starting && self.role_since.elapsed() < CURRENT_FOR)
+    }
+
+    fn is_urgent(&mut self) -> bool {
+        let has_events = self.copy.scanner.as_mut().is_some_and(Scanner::has_events);
+        role_of(&self.writers) != self.role
+            || self.do_visitors_wait()
+            || (self.role != Role::Writer && self.copy.offer.lock().is_hurried)
+            || (self.role == Role::Writer && has_events && Instant::now() >= self.rest_until)
+            || matches!(self.following.outcome, Some(Outcome::Lacking { arrived: 1.., .. }))
+    }
+
+    fn tidy(&self) {
+        Trash(self.copy.settings.home.join("trash")).expire(clock::unix_ms());
+        if let Err(error) = self.copy.history.thin_out().and(self.copy.store_cache()) {
+            tracing::debug!(files = %self.job.name, %error, "cannot tidy up a mirror");
+        }
+    }
+}
+
+fn role_of(writers: &Writers) -> Role {
+    match (writers.have_permit(), writers.are_allowed()) {
+        (false, _) => Role::Standby,
+        (true, false) => Role::Starting,
+        (true, true) => Role::Writer,
+    }
+}

@@ -1,0 +1,165 @@
+//! Answers the other servers' questions about a mirror.
+//!
+//! **Invariant.** A peer gets only blocks whose hashes it has named, and of the directory only from files that a snapshot lists.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+use stead_proto::features::files::sqlite::Version;
+use stead_proto::id::NodeId;
+
+use super::accounts::Accounts;
+use super::disk;
+use super::history::History;
+use super::manifest::{self, Difference, Hash, Manifest};
+use super::spool::Spool;
+use crate::base::random;
+use crate::features::files::messages::{
+    Answer, BlockAt, CHUNK_BYTES, FILES_PER_READ_MAX, MirrorState, Question, Wanted,
+};
+use crate::features::files::tree::length;
+use crate::features::files::watcher::Paths;
+
+pub(in crate::features::files) struct Offer {
+    pub(super) spool: Spool,
+    history: History,
+    inner: Mutex<Offered>,
+}
+
+#[derive(Default)]
+pub(super) struct Offered {
+    /// `None` until the thread has read what is stored.
+    pub(super) state: Option<MirrorState>,
+    pub(super) snapshot: Option<Snapshot>,
+    pub(super) accounts: Accounts,
+    /// Whether a peer has said that it has a new snapshot.
+    pub(super) is_hurried: bool,
+    /// The files that have not had a block of the snapshot.
+    pub(super) outdated: Paths,
+    pub(super) sent: BTreeMap<NodeId, Sent>,
+}
+
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    pub(super) version: Version,
+    pub(super) manifest: Arc<Manifest>,
+    pub(super) top: Arc<File>,
+    /// When the directory last equalled it.
+    pub(super) seen_at: Instant,
+}
+
+/// A manifest on its way.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Listing {
+    /// Random.
+    pub(super) id: u64,
+    /// That of the listing to which the difference applies. Otherwise it applies to an empty directory.
+    pub(super) since: Option<u64>,
+    pub(super) difference: Difference,
+    pub(super) version: Version,
+    pub(super) accounts: Accounts,
+}
+
+/// The last listing for a peer.
+pub(super) struct Sent {
+    id: u64,
+    manifest: Arc<Manifest>,
+    encoded: Vec<u8>,
+}
+
+impl Offer {
+    pub(in crate::features::files) fn new(home: &Path) -> Self {
+        Self { spool: Spool::default(), history: History::new(home), inner: Mutex::default() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Offered> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::features::files) fn answer(&self, peer: NodeId, question: &Question) -> Answer {
+        let answer = match question {
+            Question::Hurry => {
+                self.lock().is_hurried = true;
+                self.state()
+            }
+            Question::Version => self.state(),
+            Question::Listing(wanted) => self.list(peer, *wanted).and_then(|()| self.part(peer, 0)),
+            Question::ListingFrom(offset) => self.part(peer, *offset),
+            Question::BlocksAt(blocks) => Some(self.blocks(blocks)),
+            Question::Changes(_)
+            | Question::Read { .. }
+            | Question::Snapshot
+            | Question::Blocks { .. }
+            | Question::ReadMany(_)
+            | Question::Pages { .. }
+            | Question::ReadUnless { .. }
+            | Question::EmptyDirectories { .. }
+            | Question::HasTaken(_) => None,
+        };
+        answer.unwrap_or(Answer::Unready)
+    }
+
+    fn state(&self) -> Option<Answer> {
+        let offered = self.lock();
+        let mut state = offered.state.clone()?;
+        let snapshot =
+            offered.snapshot.as_ref().filter(|snapshot| Some(&snapshot.version) == state.version.as_ref());
+        state.age_ms =
+            snapshot.map(|snapshot| snapshot.seen_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX));
+        drop(offered);
+        state.history = self.history.times();
+        Some(Answer::Mirror(state))
+    }
+
+    fn list(&self, peer: NodeId, wanted: Wanted) -> Option<()> {
+        let mut offered = self.lock();
+        let (snapshot, accounts) = (offered.snapshot.clone()?, offered.accounts.clone());
+        let last = offered.sent.remove(&peer);
+        drop(offered);
+        let (manifest, last) = match wanted {
+            Wanted::Latest { since } => (snapshot.manifest, last.filter(|last| Some(last.id) == since)),
+            Wanted::Earlier { unix_ms } => (self.history.state(unix_ms)?.into(), None),
+        };
+        let (since, base) = last.map(|last| (last.id, last.manifest)).unzip();
+        let (id, difference) = (random::number(), manifest.since(&base.unwrap_or_default()));
+        let encoded =
+            manifest::encode(&Listing { id, since, difference, version: snapshot.version, accounts }).ok()?;
+        self.lock().sent.insert(peer, Sent { id, manifest, encoded });
+        Some(())
+    }
+
+    fn part(&self, peer: NodeId, offset: u64) -> Option<Answer> {
+        let offered = self.lock();
+        let Sent { id, encoded, .. } = offered.sent.get(&peer)?;
+        let part = encoded.get(offset.try_into().ok()?..)?.chunks(CHUNK_BYTES.try_into().ok()?).next()?;
+        Some(Answer::Listing { id: *id, bytes: length(encoded), part: part.into() })
+    }
+
+    fn blocks(&self, blocks: &[BlockAt]) -> Answer {
+        let (snapshot, mut all, mut bytes) = (self.lock().snapshot.clone(), Vec::new(), 0);
+        for block in blocks.iter().take(FILES_PER_READ_MAX) {
+            let hash = Hash(block.hash);
+            let data = self.spool.get(hash).or_else(|| self.read(snapshot.as_ref()?, block));
+            let data = data.or_else(|| self.history.block(hash)).unwrap_or_default();
+            bytes += length(&data);
+            if bytes > CHUNK_BYTES {
+                break;
+            }
+            all.push(data.into());
+        }
+        Answer::Files(all)
+    }
+
+    fn read(&self, snapshot: &Snapshot, BlockAt { path, number, bytes, hash }: &BlockAt) -> Option<Vec<u8>> {
+        let inode = snapshot.manifest.inode(path.as_bytes()).filter(|inode| inode.bytes > 0)?;
+        let data = disk::read_block(&snapshot.top, path.as_bytes(), (*number, Hash(*hash)), *bytes);
+        if data.is_none() && inode.block(*number) == Some(Hash(*hash)) {
+            self.lock().outdated.insert(path.clone());
+        }
+        data
+    }
+}

@@ -1,0 +1,113 @@
+//! What a server says about its mirror.
+//!
+//! **Invariant.** A standby reports files only while a takeover would find them whole.
+
+use std::{fs, io};
+
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::mirror::Role;
+
+use super::Mirroring;
+use super::take::{Outcome, lost_directory};
+use crate::base::disk::explain;
+use crate::features::files::brake::held_text;
+use crate::features::files::job::{PATIENCE, SILENCE_LASTS_AFTER, silence_text};
+use crate::features::files::omissions::{self, Omission};
+
+impl Mirroring<'_> {
+    /// `error` is that of the round.
+    pub(super) fn seen(&self, error: Option<io::Error>) -> FilesSeen {
+        let (copy, is_original) = (&self.copy, self.copy.record.is_original);
+        // A peer that restarts is no problem yet.
+        let error = error.filter(|error| error.kind() != io::ErrorKind::TimedOut);
+        let has_copy = (is_original || copy.is_whole()) && (error.is_none() || !self.is_stale());
+        let amount = copy.present.as_ref().filter(|_| has_copy).map(|present| present.amount);
+        let is_held = self.role == Role::Writer && self.peers.states.values().any(|state| state.refuses);
+        let behind = self.peers.behind().filter(|_| has_copy && error.is_none());
+        let behind_ms = behind.map(|behind| behind.as_millis().try_into().unwrap_or(u32::MAX));
+        let heard = self.peers.heard_at.iter().filter(|(_, at)| at.is_some());
+
+        let without_account =
+            self.following.without_account.iter().map(|path| (path.as_slice(), Omission::Account));
+        let of_original = copy.scanner.iter().filter(|_| is_original).flat_map(|scanner| scanner.omissions());
+        let problem = if is_held {
+            Some(held_text(
+                self.job,
+                &format!(
+                    "lost many files of {}, or a directory to a link, and copies no later change",
+                    self.job.name
+                ),
+            ))
+        } else {
+            self.problem(error)
+        };
+        FilesSeen {
+            // The directory itself counts, because no files would mean no copy.
+            files: amount.map_or(0, |amount| u32::try_from(amount.files + 1).unwrap_or(u32::MAX)),
+            bytes: amount.map_or(0, |amount| amount.bytes),
+            waiting: match self.following.outcome {
+                Some(Outcome::Lacking { wanted, arrived }) => {
+                    (wanted - arrived).try_into().unwrap_or(u32::MAX)
+                }
+                Some(Outcome::Ready | Outcome::Held) | None => 0,
+            },
+            behind_ms: heard.filter_map(|(node, _)| Some((*node, behind_ms?))).collect(),
+            problem,
+            is_held,
+            answer: self.brake.now.answer,
+            ..omissions::seen(&self.job.spec.acknowledged, of_original.chain(without_account))
+        }
+    }
+
+    fn patience(&self) -> std::time::Duration {
+        PATIENCE + 4 * self.job.half()
+    }
+
+    fn is_stale(&self) -> bool {
+        self.peers.current_at.unwrap_or(self.peers.since).elapsed() > self.patience()
+    }
+
+    /// The texts name nothing that keeps changing, because each new text is a line in the incident.
+    fn problem(&self, error: Option<io::Error>) -> Option<String> {
+        let (name, state, copy) = (&self.job.name, self.job.context.state(), &self.copy);
+        if let Some(error) = error {
+            return Some(format!("cannot copy {name}: {}", explain(&error)));
+        }
+        if self.role == Role::Starting
+            && copy.usable_version().is_none()
+            && self.role_since.elapsed() > SILENCE_LASTS_AFTER
+        {
+            let me = state.name_of(self.job.context.me);
+            return Some(format!(
+                "has no whole copy of {name}, so the application waits. Start a server that has one. Or put the files there, and run `stead files accept {name} --on {me}`"
+            ));
+        }
+        let captured_at = copy.present.as_ref().map_or(self.peers.since, |present| present.seen_at);
+        if let Some(obstacle) =
+            self.capture.obstacle.as_ref().filter(|_| captured_at.elapsed() > self.patience())
+        {
+            return Some(format!("gets no snapshot of {name}: {obstacle}"));
+        }
+        if let Some(node) =
+            self.peers.heard_at.keys().find(|node| self.peers.silent_for(**node) > self.patience())
+        {
+            let peer = state.name_of(*node);
+            return Some(match self.role {
+                Role::Writer => format!("cannot copy {name} to {peer}, which does not answer"),
+                Role::Starting | Role::Standby => silence_text(name, &peer, self.peers.behind()),
+            });
+        }
+        if self.is_stale() && !self.following.waits_for_backup {
+            return Some(match copy.usable_version() {
+                Some(_) => format!("does not keep up with the changes of {name}"),
+                None => format!("has no whole copy of {name} yet"),
+            });
+        }
+        let lost = lost_directory(&copy.settings.home);
+        fs::read_dir(&lost).ok()?.next()?.ok()?;
+        Some(format!(
+            "had changes of {name} that the other servers lack. Those files are in {}. Take what you need, then delete that",
+            lost.display()
+        ))
+    }
+}
