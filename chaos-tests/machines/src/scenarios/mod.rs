@@ -6,6 +6,7 @@ mod domains;
 mod everyday;
 mod hostile;
 mod jobs;
+mod mirror;
 mod mistakes;
 mod outages;
 mod planned_moves;
@@ -39,6 +40,7 @@ pub(crate) struct Scenario {
 
 const BOTH: &[Debian] = &[Debian::Bookworm, Debian::Trixie];
 const WITH_WORDPRESS: &[Image] = &[laptop::IMAGE, WORDPRESS.image, SERVER];
+const WITH_FORGE: &[Image] = &[laptop::IMAGE, crate::sites::FORGE.image, SERVER];
 const WITH_SHOP: &[Image] = &[laptop::IMAGE, SHOP.image, SERVER];
 
 const DEPLOY: &str = "stead deploy root@web1 root@web2 --witness root@tiny --site site.toml";
@@ -294,6 +296,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "A move waits for a slow Redis, and is called off if changes do not arrive",
         &[laptop::IMAGE, crate::sites::NOTES_WITH_REDIS.image, SERVER],
         planned_moves::play,
+    ),
+    on_trixie(
+        "mirror",
+        "Gitea, a Maildir, LevelDB, LMDB and SQLite files through moves and power cuts",
+        WITH_FORGE,
+        mirror::play,
+    ),
+    on_trixie(
+        "mirror-mistakes",
+        "A mirror's findings, a mass deletion, `restore`, and a backup",
+        WITH_FORGE,
+        mirror::mistakes,
     ),
     on_trixie(
         "sync",

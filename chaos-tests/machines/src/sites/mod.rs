@@ -127,6 +127,13 @@ pub(crate) const NOTES_WITH_CERTBOT: Site = Site {
     ..NOTES
 };
 
+/// Gitea, and a writer with other stores. Its scenarios have no visitor.
+pub(crate) const FORGE: Site = Site {
+    image: Image::with("forge", "nginx git python3-lmdb python3-plyvel").and_from_conda("gitea"),
+    install: include_str!("forge.sh"),
+    ..NOTES
+};
+
 const DOCKER: Image = Image::with("compose", "docker.io docker-cli docker-compose sqlite3 certbot");
 
 /// The shop in Compose.

@@ -1,0 +1,183 @@
+//! A mirror with stores that stead does not know. Each opens after every move and every power cut.
+
+use super::{DEPLOY, HOLDER};
+use crate::image::SERVER;
+use crate::laptop::Laptop;
+use crate::sites::FORGE;
+use crate::world::World;
+use anyhow::{Context as _, ensure};
+
+const SECTIONS: &str = "[service.gitea]
+run = 'holder'
+unit = 'gitea.service'
+check = { http = 'http://127.0.0.1:3000/api/healthz' }
+timeout = '3s'
+
+[service.stores]
+run = 'holder'
+unit = 'stores.service'
+
+[service.contribute]
+run = 'holder'
+unit = 'contribute.service'
+
+[files.forge]
+on = ['web1', 'web2']
+mirror = '/srv/forge'
+exclude = ['cache']
+";
+/// Git accepts the repositories, the hook of the protected branch refuses a push, and the index finds a new issue.
+const CHECK_FORGE: &str = r#"cd "$(mktemp -d)"; git='git -c safe.directory=* -c user.name=a -c user.email=a@example.org'; set -f
+for name in code empty; do $git -C /srv/forge/gitea/data/gitea-repositories/me/$name.git fsck --no-dangling; done
+$git clone -q http://me:a-long-password@127.0.0.1:3000/me/code.git .; $git commit -q --allow-empty -m more
+{ $git push origin HEAD:stable 2>&1 || true; } | grep 'protected branch'
+word=w$(date +%s%N); api repos/me/code/issues --json "{\"title\": \"$word\"}"
+timeout 60 sh -c "until api 'repos/me/code/issues?q=$word' | grep -q $word; do sleep 0.2; done""#;
+/// The commit and the issue that web1 or web2 has acknowledged last.
+const HAS_CONTRIBUTION: &str =
+    r#"api "repos/me/code/contents/$name"; api 'repos/me/code/issues?limit=50' | grep "$name""#;
+const LOG: &str = "cat /var/lib/forge/written";
+/// The default of `every`.
+const LOSS_S_USUAL: f64 = 5.0;
+
+/// With `STEAD_TEST_LONG`, twenty moves and twenty power cuts.
+pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
+    let laptop = boot(world)?;
+    for round in 1..=if stead_test_needs::is_long_run() { 20 } else { 2 } {
+        let [from, to] = holder_and_standby(&laptop)?;
+        println!("move {round}");
+        laptop.enter(&format!("stead move www --to {to}"))?;
+        wait_until_open(world, &laptop, to)?;
+        let lost_s = lost_s(world, from, to)?;
+        ensure!(lost_s.is_none(), "a move has lost {lost_s:?} s of writes");
+        let name = world.machine(from)?.shell()?.run("tail -n 1 /var/lib/forge/contributed")?;
+        world.machine(to)?.shell()?.run(&format!("name={}; {HAS_CONTRIBUTION}", name.trim()))?;
+        laptop.wait_for("stead status")?;
+        cut_power(world, &laptop, round)?;
+    }
+    Ok(())
+}
+
+/// The brake, `restore`, findings, a backup, and a standby that cannot copy.
+pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
+    let laptop = boot(world)?;
+    let (web1, web2) = (world.machine("web1")?.shell()?, world.machine("web2")?.shell()?);
+    let is_told = |text: &str| {
+        laptop.wait_for(&format!(
+            "{{ stead status || true; stead away 3w --rdap off || true; }} 2>&1 | grep -F '{text}'"
+        ))
+    };
+    let has_pictures = |count: u32| {
+        laptop.wait_for(&format!(
+            "for on in web1 web2; do [ $(ssh $on ls /srv/forge/pictures | wc -l) = {count} ]; done"
+        ))
+    };
+
+    println!("a mount point and a setuid program");
+    web1.run("cd /srv/forge; mkdir disk; mount -t tmpfs none disk; install -m 4755 /bin/true su")?;
+    print!("{}", is_told("(a mount point), \"su\" (its setuid")?);
+    web1.run("cd /srv/forge; umount disk; rm -r disk su")?;
+
+    println!("the standby has a crontab in the mirror");
+    web2.run("ln -s /srv/forge/crontab /etc/forge.cron")?;
+    print!("{}", is_told("root takes orders")?);
+    ensure!(laptop.try_to_enter("stead move www --to web2")?.exit_code == Some(1));
+    web2.run("rm /etc/forge.cron")?;
+
+    println!("a mass deletion is rejected");
+    web1.run("mkdir /srv/new; cd /srv/new; head -c 50M /dev/urandom | split -b 100k; touch -d 2020-01-01 *; mv /srv/new /srv/forge/pictures")?;
+    has_pictures(512)?;
+    web1.run("rm /srv/forge/pictures/*")?;
+    print!("{}", is_told("lost many files")?);
+    laptop.enter("stead files reject forge")?;
+    has_pictures(512)?;
+    discard_lost_files(&laptop)?;
+
+    println!("it is accepted, and the state before is restored");
+    let [holder, _] = holder_and_standby(&laptop)?;
+    laptop.shell.run(&format!("ssh {holder} 'rm /srv/forge/pictures/*'"))?;
+    is_told("lost many files")?;
+    laptop.shell.run("sleep 1; date -u '+%F %T' > before")?;
+    laptop.enter("stead files accept forge --yes")?;
+    has_pictures(0)?;
+    laptop.enter("stead files restore forge --at \"$(cat before)\" --yes")?;
+    has_pictures(512)?;
+    wait_until_open(world, &laptop, holder_and_standby(&laptop)?[0])?;
+
+    println!("a backup while the application writes");
+    laptop.shell.run("ssh tiny 'apt-get install --yes restic; umask 077; echo a-long-password > /etc/stead/backup.password'")?;
+    laptop.extend_site("[backup.forge]\nto = ['tiny']\n")?;
+    laptop.enter("stead apply site.toml --yes")?;
+    print!("{}", is_told("as a proof")?);
+    Ok(())
+}
+
+fn boot(world: &mut World) -> anyhow::Result<Laptop> {
+    let laptop = Laptop::boot(world)?;
+    for name in ["web1", "web2"] {
+        FORGE.add_server(world, &laptop, name)?;
+    }
+    world.add("tiny", &SERVER)?;
+    laptop.write_site()?;
+    laptop.edit_site("services = [\"web\"]", "services = [\"web\", \"gitea\"]\nlease = \"3s\"")?;
+    laptop.extend_site(SECTIONS)?;
+    laptop.enter(DEPLOY)?;
+    print!("{}", laptop.wait_for("stead status | grep 'of forge: about'")?);
+    Ok(laptop)
+}
+
+fn cut_power(world: &mut World, laptop: &Laptop, round: u32) -> anyhow::Result<()> {
+    let [from, to] = holder_and_standby(laptop)?;
+    let stated = laptop.wait_for("stead status | grep -oP 'of forge: about the last \\K[0-9]+(?= s)'")?;
+    let stated_s: f64 = stated.trim().parse()?;
+    world.machine(from)?.lose_power()?;
+    wait_until_open(world, laptop, to)?;
+    world.machine(from)?.boot()?;
+    let lost_s = lost_s(world, from, to)?.unwrap_or(0.0);
+    println!(
+        "power cut {round}: the writes of {lost_s:.1} s are missing, and `stead status` had said {stated_s} s"
+    );
+    ensure!(lost_s <= stated_s.max(LOSS_S_USUAL));
+    discard_lost_files(laptop)?;
+    laptop.wait_for("stead status").map(drop)
+}
+
+fn discard_lost_files(laptop: &Laptop) -> anyhow::Result<()> {
+    let discard = "for on in $({ stead status || true; } | grep -oP 'web.(?= had changes)'); do ssh $on rm -rf /var/lib/stead/files/forge/lost; done";
+    laptop
+        .wait_for(&format!(
+            "{discard}; [ $({{ stead status --all || true; }} | grep -c '^forge .* ok ') = 2 ]"
+        ))
+        .map(drop)
+}
+
+fn holder_and_standby(laptop: &Laptop) -> anyhow::Result<[&'static str; 2]> {
+    Ok(if laptop.status(HOLDER)? == "web1" { ["web1", "web2"] } else { ["web2", "web1"] })
+}
+
+fn wait_until_open(world: &mut World, laptop: &Laptop, name: &str) -> anyhow::Result<()> {
+    let is_written = "[ $(find /var/lib/forge/written /var/lib/forge/contributed -newer /run/stead-jobs/www/guarded | wc -l) = 2 ]";
+    laptop.wait_for(&format!("ssh {name} '{is_written}'"))?;
+    let server = world.machine(name)?.shell()?;
+    let torn = server.run(&format!("{LOG} | grep torn || true"))?;
+    ensure!(torn.is_empty(), "the stores on {name} are not of one instant: {torn}");
+    server.run(CHECK_FORGE).map(drop)
+}
+
+/// From the first to the last write on the old holder that the new one has not found. `None` if there is none.
+fn lost_s(world: &mut World, from: &str, to: &str) -> anyhow::Result<Option<f64>> {
+    let mut last_run = |name| {
+        let log = world.machine(name)?.shell()?.run(LOG)?;
+        anyhow::Ok(log.rsplit_once("opened ").context("the stores were never opened")?.1.to_owned())
+    };
+    let found: u64 = last_run(to)?.lines().next().unwrap_or_default().parse()?;
+    let mut times: Vec<f64> = Vec::new();
+    for (number, time) in
+        last_run(from)?.lines().filter_map(|line| line.strip_prefix("wrote ")?.split_once(' '))
+    {
+        if number.parse::<u64>()? >= found {
+            times.push(time.parse()?);
+        }
+    }
+    Ok(times.first().zip(times.last()).map(|(first, last)| last - first))
+}
