@@ -37,10 +37,8 @@ timeout 60 sh -c "until api 'repos/me/code/issues?q=$word' | grep -q $word; do s
 const HAS_CONTRIBUTION: &str =
     r#"api "repos/me/code/contents/$name"; api 'repos/me/code/issues?limit=50' | grep "$name""#;
 const LOG: &str = "cat /var/lib/forge/written";
-/// The default of `every`.
-const LOSS_S_USUAL: f64 = 5.0;
 
-/// With `STEAD_TEST_LONG`, twenty moves and twenty power cuts.
+/// With `STEAD_TEST_LONG`, twenty moves and twenty power cuts. Then a backup.
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let laptop = boot(world)?;
     for round in 1..=if stead_test_needs::is_long_run() { 20 } else { 2 } {
@@ -55,10 +53,10 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
         laptop.wait_for("stead status")?;
         cut_power(world, &laptop, round)?;
     }
-    Ok(())
+    back_up(&laptop)
 }
 
-/// The brake, `restore`, findings, a backup, and a standby that cannot copy.
+/// The brake, `restore`, findings, and a standby that cannot copy.
 pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     let laptop = boot(world)?;
     let (web1, web2) = (world.machine("web1")?.shell()?, world.machine("web2")?.shell()?);
@@ -102,14 +100,15 @@ pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     has_pictures(0)?;
     laptop.enter("stead files restore forge --at \"$(cat before)\" --yes")?;
     has_pictures(512)?;
-    wait_until_open(world, &laptop, holder_and_standby(&laptop)?[0])?;
+    wait_until_open(world, &laptop, holder_and_standby(&laptop)?[0])
+}
 
+fn back_up(laptop: &Laptop) -> anyhow::Result<()> {
     println!("a backup while the application writes");
     laptop.shell.run("ssh tiny 'apt-get install --yes restic; umask 077; echo a-long-password > /etc/stead/backup.password'")?;
     laptop.extend_site("[backup.forge]\nto = ['tiny']\n")?;
     laptop.enter("stead apply site.toml --yes")?;
-    print!("{}", is_told("as a proof")?);
-    Ok(())
+    laptop.enter("stead backup run forge --prove").map(drop)
 }
 
 fn boot(world: &mut World) -> anyhow::Result<Laptop> {
@@ -137,7 +136,7 @@ fn cut_power(world: &mut World, laptop: &Laptop, round: u32) -> anyhow::Result<(
     println!(
         "power cut {round}: the writes of {lost_s:.1} s are missing, and `stead status` had said {stated_s} s"
     );
-    ensure!(lost_s <= stated_s.max(LOSS_S_USUAL));
+    ensure!(lost_s <= stated_s);
     discard_lost_files(laptop)?;
     laptop.wait_for("stead status").map(drop)
 }

@@ -305,7 +305,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     ),
     on_trixie(
         "mirror-mistakes",
-        "A mirror's findings, a mass deletion, `restore`, and a backup",
+        "A mirror's findings, a mass deletion, `reject` and `restore`",
         WITH_FORGE,
         mirror::mistakes,
     ),
