@@ -5,13 +5,16 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use stead_deploy::lab::Family;
 use stead_proto::features::files::FilesSeen;
-use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
+use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
 use stead_proto::id::Name;
+use stead_proto::order::Act;
 
 use super::DatabaseLab;
 
 /// On each server's disk.
 pub const ROOT: &str = "/run/database";
+/// The same directory. No mirror may lie below /run.
+const ROOT_OF_MIRRORS: &str = "/var/local";
 /// The default of site.toml.
 pub const EVERY_MS: u32 = 5_000;
 const FILES_PER_DIRECTORY: u32 = 100;
@@ -27,6 +30,7 @@ pub struct Uploads {
     /// A multiple of 100, if it is over that.
     pub files: u32,
     pub file_bytes: u64,
+    pub is_mirror: bool,
 }
 
 impl Uploads {
@@ -39,12 +43,21 @@ impl Uploads {
             "for n in $(seq {directories}); do mkdir -p {path}/$n; head -c {bytes} /dev/urandom | split -b {file_bytes} - {path}/$n/; done
             sync -f {path}"
         ))?;
-        Ok(())
+        if self.is_mirror { lab.keep_endpoint_on_first() } else { Ok(()) }
     }
 
     /// Adds it to the site.
     pub fn share(self, lab: &mut DatabaseLab) -> anyhow::Result<()> {
-        lab.share(self.name, &self.path(), FilesKind::Directory, EVERY_MS)
+        let mirror = Mirror { endpoint: "www".parse()?, exclude: Vec::new(), owners: Owners::Names };
+        let kind = if self.is_mirror { FilesKind::Mirror(mirror) } else { FilesKind::Directory };
+        lab.share(self.name, &self.path(), kind, EVERY_MS)
+    }
+
+    /// A mirror also counts its directories.
+    #[must_use]
+    pub fn is_complete(self, seen: &FilesSeen) -> bool {
+        let directories = if self.is_mirror { 1 + self.files.div_ceil(FILES_PER_DIRECTORY) } else { 0 };
+        seen.files == self.files + directories && seen.has_all(2)
     }
 
     /// What b reports about it.
@@ -66,7 +79,7 @@ impl Uploads {
         let begun = Instant::now();
         let (took, files) = loop {
             let (seen, took) = (self.arrived(lab)?, begun.elapsed());
-            if (seen.files == self.files && seen.has_all(2)) || took > limit {
+            if self.is_complete(&seen) || took > limit {
                 break (took, seen.files);
             }
             std::thread::sleep(LOOK_EVERY);
@@ -77,20 +90,20 @@ impl Uploads {
     }
 
     /// The time until b has all on its disk.
-    pub fn copy_by_rsync(self, lab: &mut DatabaseLab) -> anyhow::Result<Duration> {
+    pub fn copy_by_rsync(self, lab: &mut DatabaseLab, options: &str) -> anyhow::Result<Duration> {
         let (path, from) = (self.path(), lab.mesh.lab.address(Family::Ip4, lab.mesh.player(0)?.place));
         let ssh = "ssh -F /dev/null -i /run/key -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null";
         let begun = Instant::now();
         lab.server(1)?.shell_as(
             "root",
-            &format!("rsync --archive --rsh '{ssh}' {from}:{path}/ {path}.rsync; sync -f {path}"),
+            &format!("rsync --archive {options} --rsh '{ssh}' {from}:{path}/ {path}.rsync; sync -f {path}"),
         )?;
         Ok(begun.elapsed())
     }
 
     #[must_use]
     pub fn path(self) -> String {
-        format!("{ROOT}/{}", self.name)
+        format!("{}/{}", if self.is_mirror { ROOT_OF_MIRRORS } else { ROOT }, self.name)
     }
 }
 
@@ -109,6 +122,14 @@ impl DatabaseLab {
         self.until("the site has the files", |lab| {
             lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
         })
+    }
+
+    /// Drains b and c.
+    pub fn keep_endpoint_on_first(&mut self) -> anyhow::Result<()> {
+        for other in [1, 2] {
+            self.order(&Act::Drain { node: self.mesh.player(other)?.id, drained: true })?;
+        }
+        self.until("a holds the endpoint", |lab| Ok((lab.mesh.holder() == Some(0)).then_some(())))
     }
 
     /// Removes them all from the site.

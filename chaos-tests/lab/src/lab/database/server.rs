@@ -32,6 +32,7 @@ else
     mkdir -p "$NODE/database"
     mount --bind "$NODE/database" /run/database
 fi
+mount --bind /run/database /var/local
 mount --bind "$NODE/backups" /run/backups
 mount -t tmpfs tmpfs /dev/shm
 cd /"#;

@@ -9,20 +9,19 @@ use stead_lab::lab::database::first_copy::{EVERY_MS, ROOT, Uploads};
 use stead_lab::lab::database::{DatabaseLab, Disks, Part};
 use stead_proto::features::database::spec::Engine;
 use stead_proto::features::files::spec::FilesKind;
-use stead_proto::order::Act;
 
 use super::{Bench, Column, median_and_longest, network, repeat};
 
-pub(super) const SMALL: Uploads = Uploads { name: "small", files: 50_000, file_bytes: 4_000 };
-pub(super) const LARGE: Uploads = Uploads { name: "large", files: 100, file_bytes: 20_000_000 };
+pub(super) const SMALL: Uploads = Uploads { name: "small", files: 50_000, file_bytes: 4_000, is_mirror: false };
+pub(super) const LARGE: Uploads = Uploads { name: "large", files: 100, file_bytes: 20_000_000, is_mirror: false };
 /// The limit, less room for the new ones.
-const MANY: Uploads = Uploads { name: "many", files: 199_900, file_bytes: 0 };
-const ROUND_TRIP_MS: u64 = 20;
+const MANY: Uploads = Uploads { name: "many", files: 199_900, file_bytes: 0, is_mirror: false };
+pub(super) const ROUND_TRIP_MS: u64 = 20;
 const COPY_MAX: Duration = Duration::from_secs(45);
 /// Adding the delay may cost the agents' connection a packet, and CUBIC takes so long to forget that. rsync connects afterwards.
 const RECOVERY: Duration = Duration::from_secs(20);
 const WATCH: Duration = Duration::from_secs(20);
-const SLOW_MAX: Duration = Duration::from_secs(240);
+pub(super) const SLOW_MAX: Duration = Duration::from_secs(240);
 const CAUGHT_UP_FOR: Duration = Duration::from_secs(10);
 const CATCH_UP_MAX: Duration = Duration::from_secs(90);
 const ASK_EVERY: Duration = Duration::from_millis(100);
@@ -32,10 +31,11 @@ pub(super) fn first_copy(bench: &mut Bench<'_>, uploads: Uploads) -> Result<()> 
     network::remove_first(&mut lab.mesh, ROUND_TRIP_MS)?;
     let recovered_at = Instant::now() + RECOVERY;
     uploads.make(&mut lab)?;
-    let row = format!("first copy of {} files of {} kB, at 20 ms", uploads.files, uploads.file_bytes / 1_000);
+    let (kind, kb) = (if uploads.is_mirror { "mirror" } else { "shared directory" }, uploads.file_bytes / 1_000);
+    let row = format!("first copy of a {kind} with {} files of {kb} kB, at 20 ms", uploads.files);
     bench.set_rival(&row, || {
         lab.allow_ssh()?;
-        Ok(format!("rsync over ssh: {:.1?}", uploads.copy_by_rsync(&mut lab)?))
+        Ok(format!("rsync over ssh: {:.1?}", uploads.copy_by_rsync(&mut lab, "")?))
     })?;
     std::thread::sleep(recovered_at.saturating_duration_since(Instant::now()));
     let (took, files) = uploads.copy_by_stead(&mut lab, COPY_MAX)?;
@@ -101,10 +101,7 @@ pub(super) fn sqlite(bench: &mut Bench<'_>) -> Result<()> {
     lab.server(0)?.shell(&format!(
         "{sql} 'create table old as select randomblob(1000) from generate_series(1, 1000000); create table times (ms); pragma journal_mode = wal'"
     ))?;
-    for other in [1, 2] {
-        lab.order(&Act::Drain { node: lab.mesh.player(other)?.id, drained: true })?;
-    }
-    lab.until("a holds the endpoint", |lab| Ok(lab.mesh.holder().filter(|holder| *holder == 0)))?;
+    lab.keep_endpoint_on_first()?;
     lab.share("shop", &path, FilesKind::Sqlite { endpoint: "www".parse()? }, EVERY_MS)?;
     until(SLOW_MAX, || Ok(lab.mesh.status(1)?.own.files.values().any(|seen| seen.files > 0)))?;
     network::remove_first(&mut lab.mesh, ROUND_TRIP_MS)?;
@@ -157,7 +154,7 @@ fn busy_percent(lab: &mut DatabaseLab, part: Part) -> Result<f64> {
 }
 
 /// Returns how long it has waited.
-fn until(limit: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<Duration> {
+pub(super) fn until(limit: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let begun = Instant::now();
     while !is_done()? {
         ensure!(begun.elapsed() < limit, "it has not happened within {limit:?}");

@@ -4,6 +4,7 @@
 //! `apt install bind9 haproxy keepalived nftables openssh-server openssl postgresql rsync sqlite3`.
 
 mod files;
+mod mirror;
 mod network;
 mod relay;
 mod steady;
@@ -15,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use stead_lab::lab::database::first_copy::Uploads;
 
 /// Measure takeovers, files and databases between distant servers.
 #[derive(Debug, Args)]
@@ -44,6 +46,10 @@ enum Part {
     SmallFiles,
     LargeFiles,
     ChangedFile,
+    SmallMirror,
+    LargeMirror,
+    AppendedLine,
+    Rename,
     Sqlite,
     Relay,
 }
@@ -106,6 +112,10 @@ impl Part {
             Self::SmallFiles => files::first_copy(bench, files::SMALL),
             Self::LargeFiles => files::first_copy(bench, files::LARGE),
             Self::ChangedFile => files::changed_file(bench),
+            Self::SmallMirror => files::first_copy(bench, Uploads { is_mirror: true, ..files::SMALL }),
+            Self::LargeMirror => files::first_copy(bench, Uploads { is_mirror: true, ..files::LARGE }),
+            Self::AppendedLine => mirror::appended_line(bench),
+            Self::Rename => mirror::rename(bench),
             Self::Sqlite => files::sqlite(bench),
             Self::Relay => relay::measure(bench),
         }
