@@ -1,5 +1,7 @@
 //! What every part of the agent may use: the clock, keys, files, programs and system calls.
 
+#[cfg(target_os = "linux")]
+pub(crate) mod attributes;
 pub mod ciphers;
 pub mod clock;
 pub mod config;

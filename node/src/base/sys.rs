@@ -29,6 +29,16 @@ pub(crate) fn lower_thread_priority() {
     let _ = rustix::process::nice(BACKGROUND_NICENESS);
 }
 
+/// For a thread that has [lowered](lower_thread_priority) its priority. Without the right to raise it, it stays low.
+pub(crate) fn with_normal_priority<T>(work: impl FnOnce() -> T) -> T {
+    let is_raised = rustix::process::nice(-BACKGROUND_NICENESS).is_ok();
+    let result = work();
+    if is_raised {
+        lower_thread_priority();
+    }
+    result
+}
+
 /// The address of a packet socket (packet(7)): one interface, one ethertype.
 #[must_use]
 pub fn packet_address(ifindex: u32, ethertype: u16) -> SockAddr {

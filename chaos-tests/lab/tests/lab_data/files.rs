@@ -69,7 +69,7 @@ fn a_power_cut_during_the_first_copy_changes_no_file() {
 
 fn cut_power_during_the_first_copy() -> anyhow::Result<()> {
     let mut lab = DatabaseLab::begin(PROGRAM.as_ref(), Engine::Postgres, Disks::Large)?;
-    let uploads = Uploads { name: "uploads", files: 2_000, file_bytes: 100 };
+    let uploads = Uploads { name: "uploads", files: 2_000, file_bytes: 100, is_mirror: false };
     uploads.make(&mut lab)?;
     let original = uploads.checksum(&mut lab, 0)?;
     uploads.share(&mut lab)?;
@@ -83,6 +83,44 @@ fn cut_power_during_the_first_copy() -> anyhow::Result<()> {
         Ok(Some(()))
     })?;
     assert_eq!([uploads.checksum(&mut lab, 0)?, uploads.checksum(&mut lab, 1)?], [original.as_str(); 2]);
+    lab.end()
+}
+
+/// These disks lose what was not synced.
+#[needs(root, "pg_lsclusters", "mkfs.ext4")]
+#[test]
+fn a_mirror_is_whole_after_a_power_cut_in_a_switch_and_after_a_full_disk_on_either_side() {
+    let result = cut_power_and_fill_disks_of_a_mirror();
+    assert!(result.is_ok(), "{result:?}");
+}
+
+fn cut_power_and_fill_disks_of_a_mirror() -> anyhow::Result<()> {
+    let mut lab = DatabaseLab::begin(PROGRAM.as_ref(), Engine::Postgres, Disks::Large)?;
+    let uploads = Uploads { name: "uploads", files: 2_000, file_bytes: 100, is_mirror: true };
+    let (path, fill) = (uploads.path(), "fallocate -l 2G /run/database/ballast 2> /dev/null || true");
+    let until_equal = |lab: &mut DatabaseLab, what| {
+        lab.until(what, |lab| {
+            let seen = uploads.arrived(lab)?;
+            ensure!(uploads.is_complete(&seen) && seen.problem.is_none(), "{seen:?}");
+            Ok((uploads.checksum(lab, 0)? == uploads.checksum(lab, 1)?).then_some(()))
+        })
+    };
+    uploads.make(&mut lab)?;
+    uploads.share(&mut lab)?;
+    lab.server(1)?.shell(&format!("timeout 120 sh -c 'until [ -e {path}/1 ]; do sleep 0.01; done'"))?;
+    lab.server(1)?.cut_power()?;
+    lab.server(1)?.boot()?;
+    until_equal(&mut lab, "b has finished the switch")?;
+
+    let before = uploads.checksum(&mut lab, 1)?;
+    lab.server(1)?.shell_as("root", fill)?;
+    lab.server(0)?.shell(&format!("echo more | tee -a {path}/1/*"))?;
+    let problem = lab.until("b reports its full disk", |lab| Ok(uploads.arrived(lab)?.problem))?;
+    ensure!(problem.contains("cannot copy") && uploads.checksum(&mut lab, 1)? == before, "{problem}");
+
+    lab.server(0)?.shell_as("root", &format!("{fill}; echo more >> {path}/2/aa"))?;
+    lab.server(1)?.shell_as("root", "rm /run/database/ballast")?;
+    until_equal(&mut lab, "b follows a, whose disk is full")?;
     lab.end()
 }
 

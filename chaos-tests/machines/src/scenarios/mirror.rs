@@ -1,12 +1,15 @@
 //! A mirror with stores that stead does not know. Each opens after every move and every power cut.
 
 use super::{DEPLOY, HOLDER};
-use crate::image::SERVER;
-use crate::laptop::Laptop;
+use crate::image::Image;
+use crate::laptop::{self, Laptop};
 use crate::sites::FORGE;
 use crate::world::World;
 use anyhow::{Context as _, ensure};
 
+/// It proves the backup.
+const WITNESS: Image = Image::with("sqlite", "sqlite3");
+pub(super) const IMAGES: &[Image] = &[laptop::IMAGE, FORGE.image, WITNESS];
 const SECTIONS: &str = "[service.gitea]
 run = 'holder'
 unit = 'gitea.service'
@@ -36,11 +39,16 @@ timeout 60 sh -c "until api 'repos/me/code/issues?q=$word' | grep -q $word; do s
 /// The commit and the issue that web1 or web2 has acknowledged last.
 const HAS_CONTRIBUTION: &str =
     r#"api "repos/me/code/contents/$name"; api 'repos/me/code/issues?limit=50' | grep "$name""#;
+const LOG_PAUSES: &str = r"mkdir /etc/systemd/system/stead.service.d; cd $_
+printf '[Service]\nEnvironment=STEAD_LOG=info,openraft=off,stead_node::features::files::mirror::capture=debug' > log.conf";
+const PAUSES_US: &str =
+    r"journalctl --boot --unit stead --output verbose | grep -ioP 'took_us=\K[0-9]+' || true";
 const LOG: &str = "cat /var/lib/forge/written";
 
 /// With `STEAD_TEST_LONG`, twenty moves and twenty power cuts. Then a backup.
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let laptop = boot(world)?;
+    let mut pauses_us: Vec<u64> = Vec::new();
     for round in 1..=if stead_test_needs::is_long_run() { 20 } else { 2 } {
         let [from, to] = holder_and_standby(&laptop)?;
         println!("move {round}");
@@ -51,8 +59,14 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
         let name = world.machine(from)?.shell()?.run("tail -n 1 /var/lib/forge/contributed")?;
         world.machine(to)?.shell()?.run(&format!("name={}; {HAS_CONTRIBUTION}", name.trim()))?;
         laptop.wait_for("stead status")?;
+        let logged = world.machine(to)?.shell()?.run(PAUSES_US)?;
+        pauses_us.extend(logged.lines().flat_map(str::parse::<u64>));
         cut_power(world, &laptop, round)?;
     }
+    pauses_us.sort_unstable();
+    let [median, longest] =
+        [pauses_us.get(pauses_us.len() / 2), pauses_us.last()].map(|us| us.unwrap_or(&0) / 1_000);
+    println!("{} pauses: {median} ms in the median, and {longest} ms at most", pauses_us.len());
     back_up(&laptop)
 }
 
@@ -75,6 +89,11 @@ pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     web1.run("cd /srv/forge; mkdir disk; mount -t tmpfs none disk; install -m 4755 /bin/true su")?;
     print!("{}", is_told("(a mount point), \"su\" (its setuid")?);
     web1.run("cd /srv/forge; umount disk; rm -r disk su")?;
+
+    println!("a link to a directory that nothing copies");
+    web1.run("mkdir /srv/elsewhere; ln -s ../elsewhere /srv/forge/more")?;
+    print!("{}", is_told("\"more\" (the directory to which")?);
+    web1.run("rm /srv/forge/more")?;
 
     println!("the standby has a crontab in the mirror");
     web2.run("ln -s /srv/forge/crontab /etc/forge.cron")?;
@@ -103,6 +122,23 @@ pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     wait_until_open(world, &laptop, holder_and_standby(&laptop)?[0])
 }
 
+/// A script among the data is reported, and is gone when the application starts on the other server.
+pub(super) fn web_shell(world: &mut World) -> anyhow::Result<()> {
+    let laptop = boot(world)?;
+    let (web1, web2) = (world.machine("web1")?.shell()?, world.machine("web2")?.shell()?);
+    web1.run("echo '<?php phpinfo();' | runuser -u forge tee /srv/forge/gitea/data/avatars/me.php")?;
+    print!("{}", laptop.wait_for("{ stead status || true; } | grep 'web2 has a new script'")?);
+    laptop.wait_for("stead incidents | grep forge")?;
+
+    laptop.enter("stead isolate web1 --reason 'web shell'")?;
+    wait_until_open(world, &laptop, "web2")?;
+
+    let kept = "find /var/lib/stead/files/forge/scripts -name me.php ! -newer /run/stead-jobs/www/guarded";
+    web2.run(&format!("test ! -e /srv/forge/gitea/data/avatars/me.php; {kept} | grep ."))?;
+    print!("{}", laptop.wait_for("{ stead status || true; } | grep 'has taken new scripts out'")?);
+    Ok(())
+}
+
 fn back_up(laptop: &Laptop) -> anyhow::Result<()> {
     println!("a backup while the application writes");
     laptop.shell.run("ssh tiny 'apt-get install --yes restic; umask 077; echo a-long-password > /etc/stead/backup.password'")?;
@@ -115,8 +151,9 @@ fn boot(world: &mut World) -> anyhow::Result<Laptop> {
     let laptop = Laptop::boot(world)?;
     for name in ["web1", "web2"] {
         FORGE.add_server(world, &laptop, name)?;
+        world.machine(name)?.shell()?.run(LOG_PAUSES)?;
     }
-    world.add("tiny", &SERVER)?;
+    world.add("tiny", &WITNESS)?;
     laptop.write_site()?;
     laptop.edit_site("services = [\"web\"]", "services = [\"web\", \"gitea\"]\nlease = \"3s\"")?;
     laptop.extend_site(SECTIONS)?;

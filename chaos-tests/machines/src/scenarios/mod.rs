@@ -40,7 +40,6 @@ pub(crate) struct Scenario {
 
 const BOTH: &[Debian] = &[Debian::Bookworm, Debian::Trixie];
 const WITH_WORDPRESS: &[Image] = &[laptop::IMAGE, WORDPRESS.image, SERVER];
-const WITH_FORGE: &[Image] = &[laptop::IMAGE, crate::sites::FORGE.image, SERVER];
 const WITH_SHOP: &[Image] = &[laptop::IMAGE, SHOP.image, SERVER];
 
 const DEPLOY: &str = "stead deploy root@web1 root@web2 --witness root@tiny --site site.toml";
@@ -300,14 +299,20 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     on_trixie(
         "mirror",
         "Gitea, a Maildir, LevelDB, LMDB and SQLite files through moves and power cuts",
-        WITH_FORGE,
+        mirror::IMAGES,
         mirror::play,
     ),
     on_trixie(
         "mirror-mistakes",
         "A mirror's findings, a mass deletion, `reject` and `restore`",
-        WITH_FORGE,
+        mirror::IMAGES,
         mirror::mistakes,
+    ),
+    on_trixie(
+        "web-shell",
+        "A new script in a mirror is reported, and set aside after an isolation",
+        mirror::IMAGES,
+        mirror::web_shell,
     ),
     on_trixie(
         "sync",

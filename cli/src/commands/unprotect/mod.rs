@@ -164,7 +164,7 @@ async fn with_mesh(session: &Session, args: &UnprotectArgs) -> Result<Exit, Fail
     }
     let question = format!(
         "stead will be removed from all servers. {} will serve the site alone, without failover or backups. The trash and the \
-         history of shared files will be deleted.",
+         history of shared files will be deleted, and what stead has set aside in /var/lib/stead.",
         kept.name
     );
     confirm(&question, args.yes).await?;

@@ -28,7 +28,7 @@ fn finding(absence: &PlannedAbsence, store: &Store, servers: Vec<String>) -> Fin
         Store::Database { product, unit } => (
             running(product, unit),
             format!(
-                "Add a [database.NAME] {APPLY}. If the site does not need its data, add --allow-uncovered-data."
+                "Add a [database.NAME] or a mirror {APPLY}. If the site does not need its data, add --allow-uncovered-data."
             ),
         ),
         Store::Cache { product, unit } => (running(product, unit), if_needed("redis")),

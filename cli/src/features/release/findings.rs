@@ -4,8 +4,8 @@ use super::newer;
 use crate::findings::{APPLY, Facts, PlannedAbsence};
 use crate::json::Severity::{Fault, Notice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind, Severity};
-use crate::words::list;
-use stead_proto::features::release::Comparison;
+use crate::words::{list, terminal_safe};
+use stead_proto::features::release::{Comparison, PART};
 use stead_proto::id::{Digest, NodeId};
 use stead_proto::state::State;
 
@@ -32,6 +32,12 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     {
         let present = absence.comparisons.get(&reference).map(|comparison| comparison.fingerprint);
         found.extend(for_rebuild(state, present));
+    }
+    let mut parts = facts.statuses().flat_map(|(_, status)| &status.rungs);
+    if let Some(part) = parts.find(|part| part.part == PART) {
+        let text = format!("In the release, {}.", terminal_safe(&part.cost));
+        let remedy = "Set them on each server after each sync, and run `stead drill`.";
+        found.push(Unchecked.finding(Kind::Release, text).remedy(remedy));
     }
     found
 }

@@ -28,11 +28,13 @@ pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Resu
     let certificates = if state.is_server(me) { certificates(&state.site).await } else { Vec::new() };
     let paths = disks::paths(&data_dir, &state, me).await;
     blocking(move || {
+        let own = state.site.files.iter().filter(|(name, _)| state.files_servers(name).contains(&me));
+        let mirrors: Vec<_> = own.map(|(_, spec)| spec).filter(|spec| spec.mirror().is_some()).collect();
         Ok(Forecast {
             disks: disks::forecast(&data_dir, paths),
             secrets: secret_files(&state, me),
             certificates,
-            stores: if state.is_server(me) { stores::find(Path::new("/")) } else { Vec::new() },
+            stores: if state.is_server(me) { stores::find(Path::new("/"), &mirrors) } else { Vec::new() },
         })
     })
     .await

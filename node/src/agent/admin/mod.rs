@@ -206,6 +206,7 @@ impl Admin {
                 status.rungs = self.levels.borrow().clone();
                 status.rungs.extend_from_slice(&self.links.missing_files.borrow());
                 status.rungs.extend(crate::features::files::sandbox_fallback(&status.own));
+                status.rungs.extend(self.links.comparisons.incomplete(&status.own));
                 status.vendor.clone_from(&self.vendor);
                 Answer::Status(status)
             }

@@ -5,9 +5,11 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use stead_proto::features::absence::stores::Store;
+use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::roster::bounded_text;
 
 const STORES_MAX: usize = 64;
@@ -36,8 +38,8 @@ const SYSTEM_PATHS: [&str; 12] = [
 const DATABASE_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 
-/// Blocks while it reads every process's descriptors. `root` is `/`, except in tests.
-pub(crate) fn find(root: &Path) -> Vec<Store> {
+/// Blocks while it reads every process's descriptors. `root` is `/`, except in tests. What one of the `mirrors` copies is left out.
+pub(crate) fn find(root: &Path, mirrors: &[&FilesSpec]) -> Vec<Store> {
     let mut stores = BTreeSet::new();
     for process in entries(&root.join("proc")) {
         let Ok(group) = fs::read_to_string(process.join("cgroup")) else { continue };
@@ -52,12 +54,15 @@ pub(crate) fn find(root: &Path) -> Vec<Store> {
             continue;
         }
         // With the container, so that two of one product stay two.
-        stores.extend(server(&process, unit).map(|store| (store, is_in_container.then(|| last.to_owned()))));
+        let server = server(&process, unit).filter(|_| !has_mirrored_database(&process, mirrors));
+        stores.extend(server.map(|store| (store, is_in_container.then(|| last.to_owned()))));
         if !is_in_container {
             stores.extend(
                 entries(&process.join("fd"))
                     .take(DESCRIPTORS_MAX)
-                    .filter_map(|descriptor| Some((sqlite(&descriptor)?, None))),
+                    .filter_map(|descriptor| sqlite(&descriptor))
+                    .filter(|path| !is_mirrored(path, mirrors))
+                    .map(|path| (Store::Sqlite(bounded_text(&path.to_string_lossy())), None)),
             );
         }
     }
@@ -88,7 +93,33 @@ fn server(process: &Path, unit: Option<&str>) -> Option<Store> {
     }
 }
 
-fn sqlite(descriptor: &Path) -> Option<Store> {
+/// A database server works in the directory of its data, or has a file open there.
+fn has_mirrored_database(process: &Path, mirrors: &[&FilesSpec]) -> bool {
+    let open = entries(&process.join("fd")).take(DESCRIPTORS_MAX).flat_map(fs::read_link);
+    let directories = open.map(|file| file.with_file_name("")).chain(fs::read_link(process.join("cwd")));
+    let mut seen_from_here =
+        directories.filter_map(|path| Some(process.join("root").join(path.strip_prefix("/").ok()?)));
+    seen_from_here.find(|path| has_database(path)).is_some_and(|data| is_mirrored(&data, mirrors))
+}
+
+fn has_database(directory: &Path) -> bool {
+    DATABASE_FILES.iter().any(|file| directory.join(file).exists())
+}
+
+/// It goes by inodes, because a container has other paths, and may have mounted something else within the mirror.
+fn is_mirrored(path: &Path, mirrors: &[&FilesSpec]) -> bool {
+    let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    let copies = |spec: &FilesSpec, inner: &Path| {
+        let on_server = Path::new(&spec.path).join(inner);
+        spec.mirror().is_some_and(|mirror| !mirror.exclude.iter().any(|excluded| inner.starts_with(excluded)))
+            && on_server.canonicalize().is_ok_and(|real| real == on_server)
+            && inode(&on_server) == inode(path)
+    };
+    let mut endings = path.ancestors().flat_map(|above| path.strip_prefix(above));
+    endings.any(|inner| mirrors.iter().any(|spec| copies(spec, inner)))
+}
+
+fn sqlite(descriptor: &Path) -> Option<PathBuf> {
     let path = fs::read_link(descriptor).ok()?;
     let text = path.to_str().filter(|text| text.starts_with('/') && !text.contains("/.stead-"))?;
     // Opening a device or a pipe could block, and reading some files of the kernel consumes them.
@@ -99,18 +130,49 @@ fn sqlite(descriptor: &Path) -> Option<Store> {
         .then(|| File::open(&path).ok())??
         .read_exact(&mut header)
         .ok()?;
-    (header == *SQLITE_HEADER).then(|| Store::Sqlite(bounded_text(text)))
+    (header == *SQLITE_HEADER).then_some(path)
 }
 
 fn volume(data: &Path) -> Option<Store> {
-    let is_in_use =
-        entries(data).next().is_some() && !DATABASE_FILES.iter().any(|file| data.join(file).exists());
+    let is_in_use = entries(data).next().is_some() && !has_database(data);
     is_in_use.then(|| Store::Volume(bounded_text(&data.to_string_lossy())))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::symlink;
+
+    use stead_proto::features::files::spec::{FilesKind, Intake, Mirror, Owners};
+
     use super::*;
+
+    #[test]
+    fn a_server_is_covered_only_by_a_mirror_that_copies_its_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().canonicalize().unwrap().join(path);
+        ["1/root", "volume/db", "other/db"].iter().for_each(|path| fs::create_dir_all(at(path)).unwrap());
+        fs::write(at("volume/db/WiredTiger"), "").unwrap();
+        symlink(at("volume"), at("1/root/data")).unwrap();
+        symlink("/data/db", at("1/cwd")).unwrap();
+        for (path, excluded, is_covered) in
+            [("volume", "log", true), ("volume", "db", false), ("other", "log", false)]
+        {
+            let mirror = Mirror {
+                endpoint: "www".parse().unwrap(),
+                exclude: vec![excluded.into()],
+                owners: Owners::Numbers,
+            };
+            let spec = FilesSpec {
+                on: Vec::new(),
+                path: at(path).display().to_string(),
+                every_ms: 1_000,
+                kind: FilesKind::Mirror(mirror),
+                intake: Intake::default(),
+                acknowledged: Vec::new(),
+            };
+            assert_eq!(has_mirrored_database(&at("1"), &[&spec]), is_covered, "{path} without {excluded}");
+        }
+    }
 
     #[test]
     fn servers_of_units_and_containers_are_found_and_so_are_volumes_with_files() {
@@ -137,7 +199,7 @@ mod tests {
         write("var/lib/docker/volumes/db/_data/PG_VERSION", "17");
         fs::create_dir_all(root.path().join("var/lib/docker/volumes/empty/_data")).unwrap();
         assert_eq!(
-            find(root.path()),
+            find(root.path(), &[]),
             [
                 Store::Database { product: "MariaDB".into(), unit: Some("mariadb.service".into()) },
                 Store::Database { product: "PostgreSQL".into(), unit: None },

@@ -17,7 +17,7 @@ use super::error::Error;
 use super::program::Program;
 use super::unit;
 use crate::features::database::programs_of;
-use crate::features::files::FIRST_DAMAGE;
+use crate::features::files::{FIRST_DAMAGE, UNPACK_MIRROR};
 
 /// `initdb` needs a user that has a name.
 const NOBODY: u32 = 65_534;
@@ -96,18 +96,36 @@ const CONTAINER_MARK: &str = "container";
 const UNPACK: &str =
     "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
 
-/// The same for the archive of a SQLite database. The query comes first, because the second check rewrites the schema.
+/// Follows the unpacking of a mirror: checks each SQLite database, whatever its name, and prints the number of files.
+const CHECK_MIRROR: &str = r#"
+files=$(find . -type f -printf . | wc --bytes)
+printf '%s' "$ACKNOWLEDGED" | while IFS= read -r path; do find "./$path" -type f -delete 2> /dev/null || true; done
+find . -type f -printf '%s %P\n' | awk '$1 > 0 && $1 % 512 == 0' | cut -d ' ' -f 2- > ../candidates
+while IFS= read -r path; do
+    [ -f "./$path" ] && [ "$(head -c 15 "./$path" | tr -d '\0')" = 'SQLite format 3' ] || continue
+    command -v sqlite3 > /dev/null || { echo 'error: sqlite3 is missing. Install it there' >&2; exit 1; }
+    check_sqlite "./$path" "the database $path, which is not in \`acknowledged\`," < /dev/null
+done < ../candidates
+echo "$files""#;
+
+/// Unpacks and checks the archive of a SQLite database. The query comes first, because the second check rewrites the schema.
 const UNPACK_SQLITE: &str = r#"
 tar --extract --to-stdout > database
 cat > /dev/null
 answer=$(sqlite3 database "$QUERY")
-first_damage() { damage=$(sqlite3 database "$FIRST_DAMAGE" 2>&1); }
-first_damage || case $damage in
-    *'no such collation'* | *'unknown function'* | *'no such function'*) sqlite3 database "$PLAIN_SCHEMA"; first_damage ;;
-    *) false ;;
-esac || damage=${damage:-sqlite3 has ended without a result}
-[ -z "$damage" ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
+check_sqlite database 'the database'
 echo "$answer""#;
+
+/// Defines `check_sqlite FILE WORDS`, which ends the script if that is damaged.
+const CHECK_SQLITE: &str = r#"
+first_damage() { damage=$(sqlite3 "$1" "$FIRST_DAMAGE" 2>&1); }
+check_sqlite() {
+    first_damage "$1" || case $damage in
+        *'no such collation'* | *'unknown function'* | *'no such function'*) sqlite3 "$1" "$PLAIN_SCHEMA"; first_damage "$1" ;;
+        *) false ;;
+    esac || damage=${damage:-sqlite3 has ended without a result}
+    [ -z "$damage" ] || { echo "error: $2 is damaged:" $damage >&2; exit 1; }
+}"#;
 
 /// Declares each table and index as a table that needs no collation or function, so that `sqlite3` can check all pages. Of the
 /// tables, only those without a rowid have `index_info`.
@@ -125,7 +143,10 @@ const SQLITE_VARIABLES: [(&str, &str); 2] = [("FIRST_DAMAGE", FIRST_DAMAGE), ("P
 /// Starts a program in the new `directory` that restores the data `of` the site. Write the dump to it, and give its
 /// first line to [`judge`].
 pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> Result<Program, Error> {
-    let [begin, end] = RESTORE_MYSQLD;
+    let ([begin, end], mirror) = (RESTORE_MYSQLD, site.files.get(of).filter(|spec| spec.mirror().is_some()));
+    let acknowledged: String =
+        mirror.iter().flat_map(|spec| &spec.acknowledged).flat_map(|path| [path, "\n"]).collect();
+    let variables = [&question(proof)[..], &SQLITE_VARIABLES, &[("ACKNOWLEDGED", &acknowledged)]].concat();
     let (script, needed) = match site.databases.get(of).map(|spec| (spec.engine(), &spec.installation)) {
         Some((Engine::Postgres, it)) => {
             ([RESTORE_POSTGRES, ASK_POSTGRES].concat(), programs_of(it).join("initdb"))
@@ -134,14 +155,19 @@ pub(super) fn start(directory: &Path, site: &Site, of: &Name, proof: &Proof) -> 
             ([begin, BEGIN_MYSQL, end].concat(), "/usr/sbin/mysqld".into())
         }
         Some((Engine::MariaDb, _)) => ([begin, BEGIN_MARIADB, end].concat(), "/usr/sbin/mariadbd".into()),
+        None if mirror.is_some() => (mirror_script(), "/bin/tar".into()),
         None if is_directory(site, of) => (UNPACK.into(), "/bin/tar".into()),
-        None => (UNPACK_SQLITE.into(), "/usr/bin/sqlite3".into()),
+        None => ([CHECK_SQLITE, UNPACK_SQLITE].concat(), "/usr/bin/sqlite3".into()),
     };
     let mut command = match site.databases.get(of).and_then(|spec| spec.installation.bridged()) {
         Some(bridged) => in_image_of(&bridged.container, directory, &script, &question(proof))?,
-        None => command(directory, &script, &needed, &[question(proof), SQLITE_VARIABLES].concat())?,
+        None => command(directory, &script, &needed, &variables)?,
     };
     Program::start(&mut command)
+}
+
+fn mirror_script() -> String {
+    [UNPACK_MIRROR, [CHECK_SQLITE, CHECK_MIRROR]].concat().concat()
 }
 
 /// Like [`command`], with the programs, locales and extensions of that container's image.
@@ -281,6 +307,19 @@ mod tests {
         assert!(error.contains("ended without a result"), "{error}");
     }
 
+    #[needs("sqlite3")]
+    #[test]
+    fn a_damaged_database_in_a_mirror_fails_the_proof_unless_it_is_acknowledged() {
+        let (directory, script) = (with_database(TABLES), mirror_script());
+        assert_eq!(prove_by(&script, directory.path()), Ok("1\n".into()));
+
+        let file = fs::File::options().write(true).open(directory.path().join("live")).unwrap();
+        file.write_all_at(&[0xff; 64], 2 * 4_096 + 8).unwrap();
+
+        assert!(prove_by(&script, directory.path()).unwrap_err().contains("the database live"));
+        assert_eq!(prove_by(&format!("ACKNOWLEDGED='live\n'{script}"), directory.path()), Ok("1\n".into()));
+    }
+
     fn with_database(sql: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         let mut sqlite3 = std::process::Command::new("sqlite3");
@@ -290,7 +329,11 @@ mod tests {
 
     /// The answer, or the error. Programs in the directory come first.
     fn prove(directory: &Path) -> Result<String, String> {
-        let script = format!("PATH=$PWD:$PATH; tar --create live | {{ {UNPACK_SQLITE}; }}");
+        prove_by(&[CHECK_SQLITE, UNPACK_SQLITE].concat(), directory)
+    }
+
+    fn prove_by(script: &str, directory: &Path) -> Result<String, String> {
+        let script = format!("PATH=$PWD:$PATH; rm -rf tree; tar --create live | {{ {script}; }}");
         let mut shell = std::process::Command::new("sh");
         shell.args(["-ec", &script]).current_dir(directory).envs(SQLITE_VARIABLES).env("QUERY", "select 1");
         let output = shell.output().unwrap();

@@ -19,6 +19,7 @@ use super::handover;
 use super::job::{Job, PATIENCE, Remote, silence_text};
 use super::peer::Peer as _;
 use super::replica::{Braking, Replica, Scan};
+use super::scripts::Scripts;
 use super::tree::Unusable;
 
 /// Without changes, the index is stored only so that the trash is emptied.
@@ -83,6 +84,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
     let (mut stored, mut problem, mut totals) = (Stored::default(), None, Totals::default());
     let (mut scanner, mut next_glance) = (Scanner::new(home), Instant::now());
     let (mut handed_over, mut empty) = (Vec::new(), Followed::load(home));
+    let (mut scripts, mut scripts_of) = (Scripts::load(&job.spec, home), None);
     while job.is_wanted() {
         let (is_holder, mut directories_made) = (is_holder(job), Ok(()));
         replica.is_holder.store(is_holder, Ordering::Relaxed);
@@ -127,7 +129,12 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         let unmade = directories_made
             .err()
             .map(|error| format!("cannot make the empty directories of {}: {error}", job.name));
-        seen.problem = scanner.problem(job).or(failure).or(seen.problem).or(unmade);
+        let is_filled = scripts.has_baseline() || (seen.waiting == 0 && !seen.behind_ms.is_empty());
+        if is_filled && has_scanned {
+            look_for_scripts(job, replica, &mut scripts, scripts_of.replace(totals.of) != Some(totals.of));
+        }
+        let of_copy = scanner.problem(job).or(failure).or(seen.problem).or(unmade);
+        seen.problem = of_copy.or_else(|| scripts.problem(&job.name));
         FilesSeen { skipped: seen.skipped, omitted: seen.omitted, .. } = omissions(job, replica);
         (seen.is_held, seen.answer) = (scanner.brake.now.is_held, scanner.brake.now.answer);
         job.report(seen, &mut problem);
@@ -142,6 +149,18 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         };
         let rest = scanner.next.saturating_duration_since(Instant::now());
         job.pause(if has_more { Duration::ZERO } else { rest }, is_urgent);
+    }
+}
+
+fn look_for_scripts(job: &Job, replica: &Replica, scripts: &mut Scripts<'_>, has_changed: bool) {
+    let Ok(tree) = replica.tree() else { return };
+    if has_changed {
+        replica.with_index(|index| {
+            scripts.update(&tree, index.contents().map(|(path, content)| (path, content.hash.as_slice())));
+        });
+    }
+    if is_holder(job) && job.has_suspect_peer() {
+        scripts.set_aside(&tree);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use stead_proto::codec;
-use stead_proto::features::files::handover::{Handover, Obstacle};
+use stead_proto::features::files::handover::{Handover, Obstacle, Sending};
 use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::features::files::{DIFFERENCES_SINCE, FilesSeen};
 use stead_proto::id::{Name, NodeId};
@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::messages::{Answer, Question};
 use super::peer::{Peer, Pending};
+use crate::base::clock;
 use crate::features::Context;
 use crate::log_events;
 use crate::transport::bulk::{Call, FRAME_BYTES_MAX, Window};
@@ -138,6 +139,15 @@ impl Job {
         Duration::from_millis(self.spec.every_ms.into()) / 2
     }
 
+    /// How long a peer may be silent, or this server behind.
+    pub(super) fn patience(&self) -> Duration {
+        PATIENCE + 4 * self.half()
+    }
+
+    pub(super) fn has_suspect_peer(&self) -> bool {
+        self.context.states.borrow().has_suspect_files_peer(&self.name, self.context.me)
+    }
+
     /// `problem` is that of the last report.
     pub(super) fn report(&self, mut seen: FilesSeen, problem: &mut Option<String>) {
         seen.problem = seen.problem.as_deref().map(bounded_text);
@@ -154,6 +164,16 @@ impl Job {
 
     pub(super) fn handover(&self) -> Option<Handover> {
         self.orders.handovers.borrow().get(self.spec.writer()?).copied()
+    }
+
+    /// Makes `sending` that of the present handover. Returns whether one has just begun.
+    pub(super) fn renew(&self, sending: &mut Option<Sending>) -> bool {
+        let handover = self.handover();
+        if sending.as_ref().map(|sending| sending.handover) == handover {
+            return false;
+        }
+        *sending = handover.map(|handover| Sending::new(handover, clock::now()));
+        sending.is_some()
     }
 
     /// Whether this server holds the endpoint that writes to the database.

@@ -22,6 +22,7 @@ mod omissions;
 mod peer;
 mod replica;
 mod sandbox;
+mod scripts;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -51,6 +52,7 @@ use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
 pub(crate) use databases::FIRST_DAMAGE;
 pub(crate) use job::Orders;
 use messages::{Answer, Question};
+pub(crate) use mirror::archive::UNPACK as UNPACK_MIRROR;
 use replica::Replica;
 
 /// How often a thread that has ended is noticed.

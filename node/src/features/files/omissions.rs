@@ -1,7 +1,7 @@
 //! What a section does not copy. Each such entry is a finding until the operator has acknowledged it.
 
+use stead_proto::features::files::spec::is_acknowledged;
 use stead_proto::features::files::{FilesSeen, OMITTED_LISTED_MAX, Omitted};
-use stead_proto::site::values::is_within;
 
 const PATH_BYTES_MAX: usize = 120;
 
@@ -17,6 +17,9 @@ pub(super) enum Omission {
     ExecuteBit,
     Owner,
     EmptyDirectory,
+    HardLinks,
+    Attributes,
+    LinkTarget,
 }
 
 impl Omission {
@@ -31,6 +34,9 @@ impl Omission {
             Self::ExecuteBit => "its execute bit",
             Self::Owner => "its owner",
             Self::EmptyDirectory => "one of too many empty directories",
+            Self::HardLinks => "its hard links",
+            Self::Attributes => "its ACL or attributes",
+            Self::LinkTarget => "the directory to which this link leads",
             Self::Account => "its user or group, which has no account there",
         }
     }
@@ -44,9 +50,7 @@ pub(super) fn seen<'a>(
     let mut seen = FilesSeen::default();
     for (path, omission) in all {
         seen.skipped = seen.skipped.saturating_add(1);
-        if seen.omitted.len() < OMITTED_LISTED_MAX
-            && !acknowledged.iter().any(|above| above == "." || is_within(path, above))
-        {
+        if seen.omitted.len() < OMITTED_LISTED_MAX && !is_acknowledged(acknowledged, path) {
             let mut path = String::from_utf8_lossy(path).into_owned();
             path.truncate(path.floor_char_boundary(PATH_BYTES_MAX));
             seen.omitted.push(Omitted { path, what: omission.text().into() });

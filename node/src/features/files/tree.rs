@@ -29,15 +29,15 @@ use super::sandbox::{self, Purpose, User};
 use super::watcher::{Paths, Watcher, is_below};
 use crate::base::disk::{Stamp, ensure_room};
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
-use crate::base::{random, sys};
+use crate::base::{attributes, random, sys};
 
 /// Holds the ID of the index that describes this directory.
 const MARKER: &str = ".stead-files";
 /// A file that is being fetched. Those of a batch have a number after this.
 const PARTIAL: &str = ".stead-partial";
 const WRITE_BACK_BYTES: u64 = 2 << 20;
-/// The attribute with a file's ACL (acl(5)), and room for 127 entries.
-const ACCESS_LIST: &str = "system.posix_acl_access";
+const ACCESS_LIST: &[u8] = attributes::ACCESS_LISTS[0];
+/// Room for 127 entries.
 const ACCESS_LIST_BYTES_MAX: usize = 1_024;
 
 /// Why a directory cannot be shared. Each text completes a sentence that begins with its path.
@@ -85,11 +85,11 @@ pub(crate) struct Tree {
 #[derive(Debug, Default)]
 pub(super) struct Walk {
     pub(super) files: Vec<(FilePath, Stamp)>,
-    /// Links, devices and paths that are too long.
+    /// What is not copied, or only in part.
     pub(super) skipped: Vec<(Vec<u8>, Omission)>,
-    /// Of the files: those with an execute bit, and those that their user could not change on another server.
+    /// Of the files: those with an execute bit, and those of another user, with their [mode to send](Tree::mode_to_send).
     pub(super) executable: Vec<FilePath>,
-    pub(super) of_other_users: Vec<FilePath>,
+    pub(super) of_other_users: Vec<(FilePath, u16)>,
     pub(super) subdirectories: Vec<FilePath>,
     /// The first directory that cannot be read.
     pub(super) failure: Option<String>,
@@ -162,6 +162,19 @@ impl Tree {
     pub(super) fn mode_to_send(&self, file: &Metadata) -> u16 {
         let for_group = if self.is_of_other_user(file) { self.mode & file.mode() >> 3 & 0o020 } else { 0 };
         u16::try_from(file.mode() & 0o777 | for_group).unwrap_or_default()
+    }
+
+    /// What a copy of this file lacks.
+    fn omission_of(&self, path: &[u8], file: &Metadata) -> Option<Omission> {
+        let mode = self.mode_to_send(file);
+        let only_for_owner = mode >> 3 & !mode & 0o060;
+        if self.is_of_other_user(file) && (self.mode & 0o020 == 0 || only_for_owner != 0) {
+            Some(Omission::Owner)
+        } else if file.nlink() > 1 {
+            Some(Omission::HardLinks)
+        } else {
+            attributes::has_any(&self.full(path)).then_some(Omission::Attributes)
+        }
     }
 
     fn is_of_other_user(&self, file: &Metadata) -> bool {
@@ -464,9 +477,10 @@ impl Walk {
                 if found.mode() & 0o111 != 0 {
                     self.executable.push(file.clone());
                 }
-                if tree.is_of_other_user(found) && tree.mode & 0o020 == 0 {
-                    self.of_other_users.push(file.clone());
+                if tree.is_of_other_user(found) {
+                    self.of_other_users.push((file.clone(), tree.mode_to_send(found)));
                 }
+                self.skipped.extend(tree.omission_of(&path, found).map(|omission| (path, omission)));
                 return self.files.push((file, Stamp::of(found)));
             }
             Ok(directory) if found.is_dir() => {

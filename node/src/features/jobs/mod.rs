@@ -6,6 +6,7 @@
 mod command_line;
 mod control;
 mod drop_ins;
+mod execs;
 pub mod guard;
 pub mod if_holder;
 mod pause;
@@ -170,6 +171,7 @@ async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (J
         runs.extend(found.run.map(|run| ((*name).clone(), run)));
         problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
     }
+    programs.keep_container_ids(place.programs());
     let steered = steer(place, order.permit, &programs, is_running).await;
     if let Some(failure) = order.failure.clone().or(steered.as_ref().err().map(ToString::to_string)) {
         let problem = bounded_text(&format!("cannot control it: {failure}"));

@@ -10,7 +10,7 @@ use stead_proto::features::jobs::spec::JobTarget;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use super::control::run;
+use super::control::{inspect, run};
 use super::stop_timeouts;
 use crate::base::program;
 
@@ -92,15 +92,30 @@ impl Programs {
         self.all_units().any(|unit| unit == name) || self.container_ids.iter().any(|id| name.contains(id))
     }
 
-    /// `false` if that is not known.
-    pub(super) async fn is_any_running(&self) -> bool {
+    pub(super) fn container_ids(&self) -> &[String] {
+        &self.container_ids
+    }
+
+    /// A container about which Docker has not answered may still run.
+    pub(super) fn keep_container_ids(&mut self, earlier: Self) {
+        if self.container_ids.len() < self.containers.len() && self.containers == earlier.containers {
+            let found = std::mem::replace(&mut self.container_ids, earlier.container_ids);
+            self.container_ids.retain(|id| !found.contains(id));
+            self.container_ids.extend(found);
+        }
+    }
+
+    pub(super) async fn is_any_running(&self) -> io::Result<bool> {
         let units = Vec::from_iter(self.all_units().cloned());
-        let states = self
-            .containers
-            .iter()
-            .map(|name| run("docker", ["container", "inspect", "--format={{.State.Running}}", name]));
-        (!units.is_empty() && are_running(&units).await.unwrap_or(false))
-            || join_all(states).await.into_iter().flatten().any(|state| state.trim() == "true")
+        if !units.is_empty() && are_running(&units).await? {
+            return Ok(true);
+        }
+        for state in join_all(self.containers.iter().map(|name| inspect(name, "{{.State.Running}}"))).await {
+            if state?.is_some_and(|state| state.trim() == "true") {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Starts what does not run. A job that fails is tried again next time, and its health check tells of that.
@@ -232,14 +247,10 @@ fn is_any_running(shown: &str) -> bool {
 }
 
 async fn look_at_container(name: &str, ids: &mut Vec<String>) -> io::Result<Found> {
-    let format =
-        "--format={{.Id}} {{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
-    let shown = match run("docker", ["container", "inspect", format, name]).await {
-        Err(error) if error.to_string().contains("No such") => {
-            let problem = format!("there is no container {name}. Make it with `docker compose create`");
-            return Ok(Found { is_running: false, run: None, problem: Some(problem) });
-        }
-        shown => shown?,
+    let format = "{{.Id}} {{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
+    let Some(shown) = inspect(name, format).await? else {
+        let problem = format!("there is no container {name}. Make it with `docker compose create`");
+        return Ok(Found { is_running: false, run: None, problem: Some(problem) });
     };
     let mut words = shown.split_whitespace();
     ids.extend(words.next().map(String::from));

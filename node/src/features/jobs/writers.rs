@@ -9,9 +9,9 @@ use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use tokio::time::{sleep, timeout};
 
-use super::control::run;
-use super::pause;
+use super::control::{inspect, run};
 use super::place::{self, Place};
+use super::{execs, pause};
 
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -46,8 +46,7 @@ impl Writers {
         place::remove(&self.marker)
     }
 
-    /// `false` if that is not known.
-    pub(crate) async fn are_running(&self) -> bool {
+    pub(crate) async fn are_running(&self) -> io::Result<bool> {
         self.place.programs().is_any_running().await
     }
 
@@ -55,19 +54,24 @@ impl Writers {
     pub(crate) async fn stop(&self) -> io::Result<()> {
         self.forbid()?;
         let stop = async {
-            while self.place.marker().exists() || self.place.is_in_use() || self.are_running().await {
+            while self.place.marker().exists() || self.place.is_in_use() || self.are_running().await? {
                 // Without a permit, the guard or the agent stops them, in their own time.
                 if self.have_permit() && !self.place.marker().exists() {
                     self.place.programs().stop().await;
                 }
                 sleep(LOOK_EVERY).await;
             }
+            Ok(())
         };
-        timeout(STOP_WITHIN, stop).await.map_err(|_| io::Error::other("a job still runs here"))
+        timeout(STOP_WITHIN, stop).await.map_err(|_| io::Error::other("a job still runs here"))?
     }
 
     pub(crate) fn processes(&self) -> Vec<u32> {
         pause::processes(&self.place)
+    }
+
+    pub(crate) fn is_exec_starting(&self) -> bool {
+        execs::is_starting(self.place.programs().container_ids())
     }
 
     /// They stand still until the result is dropped, but no longer than [`pause::PAUSE_MAX`].
@@ -77,18 +81,13 @@ impl Writers {
 }
 
 /// The files from which systemd or Compose makes a job.
-pub(crate) async fn definition_files(target: &JobTarget) -> Vec<PathBuf> {
-    const OF_COMPOSE: &str = r#"--format={{index .Config.Labels "com.docker.compose.project.config_files"}},{{index .Config.Labels "com.docker.compose.project.working_dir"}}/.env"#;
+pub(crate) async fn definition_files(target: &JobTarget) -> io::Result<Vec<PathBuf>> {
+    const OF_COMPOSE: &str = r#"{{index .Config.Labels "com.docker.compose.project.config_files"}},{{index .Config.Labels "com.docker.compose.project.working_dir"}}/.env"#;
     let shown = match target {
         JobTarget::Unit(unit) => {
-            run("systemctl", ["show", "--value", "--property=FragmentPath,DropInPaths", "--", unit]).await
+            run("systemctl", ["show", "--value", "--property=FragmentPath,DropInPaths", "--", unit]).await?
         }
-        JobTarget::Container(name) => run("docker", ["container", "inspect", OF_COMPOSE, name]).await,
+        JobTarget::Container(name) => inspect(name, OF_COMPOSE).await?.unwrap_or_default(),
     };
-    shown
-        .unwrap_or_default()
-        .split([',', ' ', '\n'])
-        .filter(|word| word.starts_with('/'))
-        .map(PathBuf::from)
-        .collect()
+    Ok(shown.split([',', ' ', '\n']).filter(|word| word.starts_with('/')).map(PathBuf::from).collect())
 }

@@ -3,19 +3,21 @@
 use std::io::Read as _;
 use std::time::Duration;
 
+use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
-use stead_proto::features::release::Comparison;
 use stead_proto::features::release::listing::{Blob, DifferenceKind, Listing};
 use stead_proto::features::release::scope::Scope;
+use stead_proto::features::release::{Comparison, PART};
 use stead_proto::id::{Digest, NodeId};
 use stead_proto::limits::{DIFFERENCES_LISTED_MAX, LISTING_BYTES_MAX};
 use stead_proto::mesh::Observation;
+use stead_proto::report::Report;
 use stead_proto::roster::bounded_text;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::peers::Peer;
-use super::scans::in_background;
+use super::scans::{Scans, in_background};
 use super::{Error, Server};
 
 /// The shortest and the longest pause between two comparisons.
@@ -28,20 +30,39 @@ type Request = (NodeId, oneshot::Sender<Comparison>);
 
 /// Passes operators' requests on to the comparisons. Its clones share the queue.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Requests(watch::Sender<Option<mpsc::Sender<Request>>>);
+pub(crate) struct Requests {
+    queue: watch::Sender<Option<mpsc::Sender<Request>>>,
+    pub(super) scans: Scans,
+}
 
 impl Requests {
     /// `None` if this node has no release, or too many requests.
     pub(crate) async fn compare_with(&self, other: NodeId) -> Option<Comparison> {
         let (reply, answer) = oneshot::channel();
-        self.0.borrow().as_ref()?.try_send((other, reply)).ok()?;
+        self.queue.borrow().as_ref()?.try_send((other, reply)).ok()?;
         answer.await.ok()
+    }
+
+    /// The part of the status that names a path which a sync does not copy fully.
+    pub(crate) fn incomplete(&self, own: &Report) -> Option<FallbackSeen> {
+        own.release()?.comparison.as_ref()?;
+        let path = self.scans.last()?.ok()?.incomplete.clone()?;
+        let cost = bounded_text(&format!(
+            "setuid, capabilities, ACLs and attributes, as of {path:?}, are not compared or copied"
+        ));
+        Some(FallbackSeen {
+            part: PART.into(),
+            rung: "owners and modes".into(),
+            best: true,
+            cost,
+            remedy: String::new(),
+        })
     }
 }
 
 pub(super) async fn run(server: &Server, requests: &Requests) {
     let (mut context, (sender, mut asked)) = (server.context.clone(), mpsc::channel(REQUESTS_MAX));
-    requests.0.send_replace(Some(sender));
+    requests.queue.send_replace(Some(sender));
     let (mut published, mut made_for, mut due) = (None::<Comparison>, None, Instant::now());
     loop {
         let state = context.states.borrow_and_update().clone();

@@ -37,7 +37,7 @@ struct Server {
 
 pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Asked>, requests: Requests) {
     let store = store::Store(context.data_dir.join("release"));
-    let server = Server { context, call, store, scans: scans::Scans::default() };
+    let server = Server { context, call, store, scans: requests.scans.clone() };
     tokio::join!(
         server.scans.run(&server.context, &server.store),
         peers::serve(&server, asked),

@@ -8,7 +8,7 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use stead_proto::features::release::listing::{
     Blob, Content, DIRECTORY_MODE_BITS, Entry, FILE_MODE_BITS, Listing,
@@ -20,9 +20,9 @@ use stead_proto::limits::{RELEASE_BYTES_MAX, RELEASE_FILES_MAX, RELEASE_PATH_BYT
 use super::accounts::Accounts;
 use super::store::copy_and_hash;
 use super::{Error, system};
-use crate::base::clock;
 use crate::base::disk::Stamp;
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
+use crate::base::{attributes, clock};
 
 /// A directory with one of them belongs to PostgreSQL, MariaDB or MySQL. Replacing its files would destroy the database.
 const DATABASE_FILES: [&str; 2] = ["PG_VERSION", "ibdata1"];
@@ -31,6 +31,8 @@ const DATABASE_FILES: [&str; 2] = ["PG_VERSION", "ibdata1"];
 pub(super) struct Scanner {
     /// By device and stamp.
     hashed: BTreeMap<(u64, Stamp), Blob>,
+    /// The first entry with rights or attributes that no listing has.
+    pub(super) incomplete: Option<PathBuf>,
 }
 
 struct Walk<'a> {
@@ -94,6 +96,13 @@ impl Walk<'_> {
         let name = path.file_name().unwrap_or_default();
         let place = no_follow::path_of(parent).join(name);
         let found = place.symlink_metadata()?;
+        let is_privileged = found.is_file() && found.mode() & 0o6000 != 0;
+        if self.next.incomplete.is_none()
+            && (is_privileged || attributes::has_any(&place))
+            && self.scope.has_content_of(bytes_of(path))
+        {
+            self.next.incomplete = Some(path.into());
+        }
         if found.is_dir() {
             return self.read_directory(&open_directory(parent, name.as_bytes())?, path);
         }
@@ -135,11 +144,16 @@ impl Walk<'_> {
     }
 
     fn add(&mut self, path: &Path, content: Content, found: &Metadata) {
+        let (user, group) = if self.scope.has_numbered_owner(bytes_of(path)) {
+            (found.uid().to_string(), found.gid().to_string())
+        } else {
+            (self.accounts.users.name_of(found.uid()), self.accounts.groups.name_of(found.gid()))
+        };
         let entry = Entry {
             mode: found.mode() & if found.is_dir() { DIRECTORY_MODE_BITS } else { FILE_MODE_BITS },
             content,
-            user: self.accounts.users.name_of(found.uid()),
-            group: self.accounts.groups.name_of(found.gid()),
+            user,
+            group,
             modified_unix_s: found.mtime().try_into().unwrap_or_default(),
         };
         self.files.insert(bytes_of(path).into(), entry);

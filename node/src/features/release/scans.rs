@@ -1,5 +1,6 @@
 //! Scans one after another, for all who need one.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const REST_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Scanned {
     pub(super) fingerprint: Digest,
     pub(super) lack: Option<String>,
+    /// See [`Scanner::incomplete`].
+    pub(super) incomplete: Option<PathBuf>,
     pub(super) blob: Blob,
     pub(super) encoded: Vec<u8>,
 }
@@ -105,6 +108,7 @@ async fn scan(scanner: &mut Scanner, scope: Option<Scope>, store: &Store) -> Res
     Ok(Scanned {
         fingerprint: listing.fingerprint(),
         lack: listing.lack(&scope),
+        incomplete: scanner.incomplete.clone(),
         blob: blob_of(&encoded),
         encoded,
     })

@@ -175,3 +175,14 @@ fn a_file_that_changes_at_once_and_keeps_its_length_is_read_again() {
     fs::write(server.path("a"), "2").unwrap();
     assert_ne!(scanner.files(&server.scope).unwrap(), before);
 }
+
+#[test]
+fn a_file_with_rights_that_no_listing_has_is_named() {
+    let (server, mut scanner) = (Server::new(), Scanner::default());
+    server.deploy("a=1");
+    for (mode, named) in [(0o4755, Some(server.path("a"))), (0o755, None)] {
+        fs::set_permissions(server.path("a"), fs::Permissions::from_mode(mode)).unwrap();
+        scanner.files(&server.scope).unwrap();
+        assert_eq!(scanner.incomplete, named);
+    }
+}

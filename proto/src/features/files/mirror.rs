@@ -8,7 +8,11 @@ use super::brake::{LOST_MIN, is_lasting};
 use super::sqlite::{Silence, Version};
 use crate::id::NodeId;
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
+/// A standby holds a mass deletion for so long: time for the application to fail, and for the site to move to the good copy. It takes
+/// no later change meanwhile, so a longer time would turn the holder's next reboot into a loss of data.
+pub const HELD_FOR: Duration = Duration::from_secs(600);
 /// New files that have one part in so many of the lost bytes may be the same data, packed.
 const PACKED_SHARE: u64 = 100;
 /// They were written so shortly before.

@@ -14,6 +14,7 @@ pub mod mirror;
 pub(crate) mod observed;
 mod path;
 pub(crate) mod planner;
+pub mod scripts;
 pub mod spec;
 pub mod sqlite;
 mod state;

@@ -167,6 +167,12 @@ impl FilesSpec {
     }
 }
 
+/// `path` is within the directory.
+#[must_use]
+pub fn is_acknowledged(acknowledged: &[String], path: &[u8]) -> bool {
+    acknowledged.iter().any(|above| above == "." || is_within(path, above))
+}
+
 /// Whether `root = true` is allowed for a directory. Home directories and hidden ones have keys and programs of root.
 #[must_use]
 pub fn may_belong_to_root(directory: &str) -> bool {
@@ -256,6 +262,8 @@ fn check_inner_paths(spec: &FilesSpec, report_error: &mut impl FnMut(&str, Strin
     }
 }
 
-fn overlaps_system(directory: &str) -> bool {
+/// Whether it is in a directory of the system, or has one in it.
+#[must_use]
+pub fn overlaps_system(directory: &str) -> bool {
     SYSTEM_PATHS.split_whitespace().any(|system| is_within(directory, system) || is_within(system, directory))
 }

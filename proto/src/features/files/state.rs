@@ -22,6 +22,14 @@ impl State {
         servers
     }
 
+    /// Whether another server of a directory is in quarantine or isolated.
+    #[must_use]
+    pub fn has_suspect_files_peer(&self, name: &Name, me: NodeId) -> bool {
+        let names = self.site.files.get(name).into_iter().flat_map(|spec| &spec.on);
+        let mut nodes = names.filter_map(|name| Some(self.member_named(name.as_str())?.id));
+        nodes.any(|node| node != me && (self.quarantines.contains_key(&node) || self.is_isolated(node)))
+    }
+
     /// The recorded holder of the endpoint that writes to a SQLite database, and the log index of that record.
     #[must_use]
     pub fn files_holder(&self, name: &Name) -> Option<(NodeId, u64)> {

@@ -4,6 +4,7 @@
 //! configuration file or certificate.
 
 use super::spec::ReleaseSpec;
+use crate::features::files::spec::Owners;
 use crate::site::Site;
 use crate::site::values::is_within;
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
@@ -19,6 +20,8 @@ pub struct Scope {
     trees: BTreeSet<String>,
     /// The directories of the site's data. They belong to it without their content, so that a new server gets them.
     data_directories: BTreeSet<String>,
+    /// Those of them that are mirrors whose owners keep their numbers.
+    numbered: BTreeSet<String>,
     ignored: BTreeSet<String>,
 }
 
@@ -35,10 +38,13 @@ impl Scope {
                 trees.extend([format!("{UNITS}/{name}"), format!("{UNITS}/{name}.d")]);
             }
         }
-        let mut data_directories = BTreeSet::new();
+        let (mut data_directories, mut numbered) = (BTreeSet::new(), BTreeSet::new());
         for files in site.files.values() {
             let (is_sqlite, directory) = (files.is_sqlite(), files.directory());
             data_directories.extend((!directory.is_empty()).then(|| directory.into()));
+            if files.mirror().is_some_and(|mirror| mirror.owners == Owners::Numbers) {
+                numbered.insert(directory.into());
+            }
             ignored.insert(format!("{}{}", files.path, if is_sqlite { "*" } else { "" }));
         }
         // Such a directory is a link, and its versions lie beside it.
@@ -48,7 +54,7 @@ impl Scope {
         }
         ignored.extend(site.certificates.values().filter_map(|spec| spec.directory.clone()));
         ignored.extend(ALWAYS_IGNORED.map(String::from));
-        Some(Self { spec, trees, data_directories, ignored })
+        Some(Self { spec, trees, data_directories, numbered, ignored })
     }
 
     /// Where a scan begins.
@@ -67,6 +73,12 @@ impl Scope {
     #[must_use]
     pub fn has_content_of(&self, path: &[u8]) -> bool {
         self.trees.iter().any(|tree| is_within(path, tree)) && !self.ignores(path)
+    }
+
+    /// Whether its owner is listed as a number. With a name, the mirror and the release would each give it another owner.
+    #[must_use]
+    pub fn has_numbered_owner(&self, path: &[u8]) -> bool {
+        self.numbered.iter().any(|directory| directory.as_bytes() == path)
     }
 
     /// Whether removing this directory would remove a path that the site names as data, or as ignored.

@@ -46,13 +46,16 @@ pub(crate) struct Supplies {
 /// The programs that the agent of this server runs for the site.
 pub(crate) fn programs_needed_on(site: &Site, server: &Name) -> Vec<&'static str> {
     let is_sqlite = |name: &Name| site.files.get(name).is_some_and(FilesSpec::is_sqlite);
+    let may_have_sqlite =
+        |name: &Name| is_sqlite(name) || site.files.get(name).is_some_and(|spec| spec.mirror().is_some());
     let backups = || site.backups.values().filter(|backup| backup.servers.contains(server));
     let shares_sqlite = site.files.iter().any(|(name, spec)| is_sqlite(name) && spec.on.contains(server));
     let mut programs = vec![NFT];
     programs.extend(backups().next().map(|_| RESTIC));
     programs.extend(
-        (shares_sqlite || backups().any(|backup| is_sqlite(&backup.of) && backup.proof.on.contains(server)))
-            .then_some(SQLITE),
+        (shares_sqlite
+            || backups().any(|backup| may_have_sqlite(&backup.of) && backup.proof.on.contains(server)))
+        .then_some(SQLITE),
     );
     programs
 }

@@ -89,10 +89,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
     let (mut copy, mut problem, (name, path)) = (None::<LocalCopy>, None, (&job.name, &job.spec.path));
     while job.is_wanted() {
         let begun = Instant::now();
-        copying.sending = job.handover().map(|handover| {
-            let begun = copying.sending.take().filter(|sending| sending.handover == handover);
-            begun.unwrap_or_else(|| Sending::new(handover, clock::now()))
-        });
+        job.renew(&mut copying.sending);
         // A deployment may have replaced the directory.
         let opened = Database::open(&job.context.state().site, &job.spec).map(|database| match copy.take() {
             Some(copy) if copy.database.is_same(&database) => copy,
@@ -338,7 +335,7 @@ impl Copying<'_> {
         self.offer.lock().fetching.retain(|node, _| servers.contains(node));
         for node in sources {
             let peer = self.peers.entry(node).or_default();
-            let is_lost = peer.heard_at.unwrap_or(self.since).elapsed() >= PATIENCE + 4 * self.job.half();
+            let is_lost = peer.heard_at.unwrap_or(self.since).elapsed() >= self.job.patience();
             if !(is_urgent && is_lost)
                 && let Some(Answer::Version { version, age_ms }) =
                     self.job.ask(self.runtime, node, Question::Version)
@@ -353,8 +350,7 @@ impl Copying<'_> {
 
     fn seen(&self, copy: &LocalCopy, step: &Step, has_lost_log: bool) -> FilesSeen {
         let (Job { name, spec, .. }, state) = (self.job, self.job.context.states.borrow().clone());
-        let is_old =
-            |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > PATIENCE + 4 * self.job.half();
+        let is_old = |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > self.job.patience();
         let silent = self.peers.iter().find(|(_, peer)| is_old(peer.heard_at));
         let problem = if self.brake.now.is_held {
             Some(brake::held_text(

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{ACCESS_LISTS, Entry, Inode, Manifest};
+use super::manifest::{Entry, Inode, Manifest};
+use crate::base::attributes::ACCESS_LISTS;
 
 /// An ACL has a header, and then entries with a tag, permissions and an id (`linux/posix_acl_xattr.h`).
 const ACL_HEADER_BYTES: usize = 4;

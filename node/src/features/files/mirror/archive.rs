@@ -16,14 +16,48 @@ use crate::features::files::tree::Tree;
 /// Its time is when the directory was last whole and current. A backup holds a shared lock on it.
 const MARKER: &str = "current";
 const AGE_MAX: Duration = Duration::from_secs(1_800);
+/// Defines `describe OWNERS EXPRESSION…`, which prints a checksum of the entries that `find` gets with that expression: their names, kinds,
+/// modes, times, sizes, and links of both kinds. `OWNERS` has how many belong to each. Archives have that checksum, so it does not change.
+/// `tar` stores no socket, and no hard link of a pipe.
+const DESCRIBE_TREE: &str = r#"
+describe() {
+    owners=$1; shift
+    find . "$@" ! -type s \( -type p -printf '0 ' -o -printf '%i ' \) -printf '%p %y %m %Ts %l' \
+        \( -type f -printf '%s\0' -o -printf '\0' \) $for_each | sort -z -S 400M -t ' ' -k 2 |
+        tr '\n\0' '?\n' | { awk '{ if (!($1 in first)) first[$1] = NR; $1 = first[$1]; print }'; echo "$owners"; } | sha256sum | cut -c -64
+}
+"#;
 /// Gets an option for the owners, and the excluded paths. Those are plain, so the shell may split them. The pause keeps the
 /// changes before it apart from those during the backup, whatever the resolution of the kernel's times.
 const SCRIPT: &str = r#"set -f; for path; do not_read="$not_read --exclude=./$path" not_checked="$not_checked -path ./$path -o"; done
 begun=$(date +%s.%N); sleep 0.05
-tar --create --sort=name --format=posix --pax-option=delete=atime,delete=ctime,exthdr.name=%d/PaxHeaders/%f --sparse --acls \
+left_out="( $not_checked -name .stead-* ) -prune -o"
+checksum=$(describe "$(find . $left_out ! -type s -printf '%U/%G\n' | sort -S 400M | uniq -c)" $left_out)
+tar --create --pax-option="comment=stead-tree-$checksum,globexthdr.name=GlobalHead,globexthdr.mtime=0" \
+    --sort=name --format=posix --pax-option=delete=atime,delete=ctime,exthdr.name=%d/PaxHeaders/%f --sparse --acls \
     --xattrs --xattrs-include='user.*' --warning=no-file-ignored --warning=no-file-changed $0 --exclude='.stead-*' --anchored $not_read . || [ $? = 1 ] || exit
-changed=$(find . \( $not_checked -name '.stead-*' \) -prune -o -newerct "@$begun" -print -quit) && [ -z "$changed" ] && exit
+changed=$(find . $left_out -newerct "@$begun" -print -quit) && [ -z "$changed" ] && exit
 echo 'error: the directory has changed during the backup. Only a standby can keep it still' >&2; exit 1"#;
+/// The parts of a script that unpacks its input, enters the result, and fails unless that has the checksum in the archive's first header.
+/// Only root could give files away, so the owners are those that `tar` lists.
+pub(crate) const UNPACK: [&str; 2] = [
+    DESCRIBE_TREE,
+    r#"dd bs=1024 count=1 iflag=fullblock status=none > header
+mkdir tree
+cat header - | {
+    tar --extract --directory tree --same-permissions --no-same-owner --numeric-owner --delay-directory-restore --warning=no-timestamp -vv > list
+    cat > /dev/null
+}
+cd tree
+for_each='-type d ! -perm -500 -exec chmod u+rx {} ;'
+found=$(describe "$(cut -d ' ' -f 2 ../list | sort | uniq -c)")
+if wanted=$(grep -aoE 'comment=stead-tree-[0-9a-f]{64}' ../header) && [ "${wanted##*-}" != "$found" ]; then
+    echo 'error: the unpacked files differ from those that were backed up' >&2
+    exit 1
+fi
+chmod -R u+rw .
+"#,
+];
 
 pub(in crate::features::files) fn command(
     tree: &Tree,
@@ -40,7 +74,7 @@ pub(in crate::features::files) fn command(
     let root = User { id: 0, group: 0, other_groups: Vec::new() };
     let mut command = tree.command_of(&root, "/bin/sh", Purpose::Archive)?;
     let owners = if mirror.owners == Owners::Numbers { "--numeric-owner" } else { "" };
-    command.args(["-c", SCRIPT, owners]).args(&mirror.exclude);
+    command.args(["-c", &[DESCRIBE_TREE, SCRIPT].concat(), owners]).args(&mirror.exclude);
     Ok((command, marker))
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::copy::LocalCopy;
-use crate::base::sys::BACKGROUND_NICENESS;
+use crate::base::sys;
 use crate::features::jobs::{PAUSE_MAX, Writers};
 
 /// Each pass reads what has changed during the one before. The pause comes when so many were hardly shorter.
@@ -12,16 +12,20 @@ const SLOW_PASSES_MAX: usize = 2;
 const TOO_SLOW: &str = "a short pause does not suffice to read all changes. Add large files to `exclude`, or check the server's load";
 /// After a pause the jobs run so many times as long, so long pauses are rare.
 const RUN_PER_PAUSE: u32 = 50;
+/// One `docker exec` after another must not prevent all snapshots.
+const YIELDS_FOR: Duration = Duration::from_secs(15);
 
 pub(super) struct Capture {
     pub(super) next_pause: Instant,
     /// Why the last try has failed, until one succeeds. It names the first path, because each new text is a line in the incident.
     pub(super) obstacle: Option<String>,
+    /// When a pause for the next snapshot was first put off.
+    yields_since: Option<Instant>,
 }
 
 impl Capture {
     pub(super) fn new() -> Self {
-        Self { next_pause: Instant::now(), obstacle: None }
+        Self { next_pause: Instant::now(), obstacle: None, yields_since: None }
     }
 
     /// Returns whether `copy` has a new present state. Two pauses are at least `gap_min` apart.
@@ -35,11 +39,8 @@ impl Capture {
         if copy.pass(&writers.processes(), None)? {
             return self.conclude(copy, begun);
         }
-        // On a busy server, a thread that yields to the application would never catch up with it. It may lack the right to this.
-        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), 0);
-        let captured = self.catch_up(copy, writers, gap_min);
-        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), BACKGROUND_NICENESS);
-        captured
+        // On a busy server, a thread that yields to the application would never catch up with it.
+        sys::with_normal_priority(|| self.catch_up(copy, writers, gap_min))
     }
 
     fn catch_up(&mut self, copy: &mut LocalCopy, writers: &Writers, gap_min: Duration) -> io::Result<bool> {
@@ -58,16 +59,17 @@ impl Capture {
         if shortest > PAUSE_MAX {
             return self.fail(copy, TOO_SLOW);
         }
-        let begun = Instant::now();
-        if begun < self.next_pause {
+        if Instant::now() < self.next_pause || self.yields_to_exec(writers) {
             return Ok(false);
         }
+        let begun = Instant::now();
         let paused = writers.pause().map(|_pause| copy.pass(&writers.processes(), Some(begun + PAUSE_MAX)));
         let took = begun.elapsed();
         tracing::debug!(took_us = took.as_micros(), "paused the jobs for a snapshot");
         self.next_pause = Instant::now() + (took.min(PAUSE_MAX) * RUN_PER_PAUSE).max(gap_min);
         match paused {
-            Ok(Ok(true)) => self.conclude(copy, begun),
+            Ok(Ok(true)) if copy.scanner()?.check_skipped() => self.conclude(copy, begun),
+            Ok(Ok(true)) => self.fail(copy, TOO_SLOW),
             Ok(Ok(false)) | Err(_) if took >= PAUSE_MAX => self.fail(copy, TOO_SLOW),
             Ok(Ok(false)) => self
                 .fail(copy, "its writer is no job. Give that run = \"holder\", or add the path to `exclude`"),
@@ -79,8 +81,14 @@ impl Capture {
         }
     }
 
+    /// Docker refuses to start a command in a frozen container.
+    fn yields_to_exec(&mut self, writers: &Writers) -> bool {
+        writers.is_exec_starting()
+            && self.yields_since.get_or_insert_with(Instant::now).elapsed() < YIELDS_FOR
+    }
+
     fn conclude(&mut self, copy: &mut LocalCopy, begun: Instant) -> io::Result<bool> {
-        self.obstacle = None;
+        (self.obstacle, self.yields_since) = (None, None);
         copy.conclude(begun).map(|()| true)
     }
 

@@ -13,10 +13,11 @@ use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::id::NodeId;
 
+use super::disk::key_of;
 use super::history::History;
 use super::manifest::{self, Hash, Manifest};
 use super::offer::{Offer, Snapshot};
-use super::scanner::{Pass, Scanner, key_of};
+use super::scanner::{Pass, Scanner};
 use super::staging::{self, Staging, Switch};
 use crate::base::{clock, replace};
 use crate::features::files::tree::Tree;

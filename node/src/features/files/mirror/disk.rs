@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
@@ -18,15 +19,14 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::manifest::{
-    BLOCK_BYTES, Block, Hash, Inode, Kind, PRIVILEGED_BITS, is_copied_attribute, offset_of,
-};
+use super::manifest::{BLOCK_BYTES, Block, Hash, Inode, Kind, PRIVILEGED_BITS, offset_of};
+use crate::base::attributes::{self, CAPABILITIES, is_of_application};
 use crate::base::no_follow::{is_absent, path_of};
 
-/// Linux's limit for a list of attributes, and for a value.
-const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
-const CAPABILITIES: &[u8] = b"security.capability";
 static ZEROS: [u8; 64 << 10] = [0; _];
+
+/// The inode and the device.
+pub(super) type Key = (u64, u64);
 
 /// What a look at an entry finds, apart from its blocks.
 pub(super) struct Described {
@@ -53,6 +53,10 @@ pub(super) fn open_existing(top: &File, path: &[u8], flags: OFlags) -> io::Resul
     open(top, path, flags)?.ok_or_else(|| at(path, &io::ErrorKind::NotFound.into()))
 }
 
+pub(super) fn key_of(entry: &Metadata) -> Key {
+    (entry.ino(), entry.dev())
+}
+
 /// The error with the path. Visitors choose names, so it is quoted.
 pub(super) fn at(path: &[u8], error: &io::Error) -> io::Error {
     io::Error::new(
@@ -77,8 +81,8 @@ pub(super) fn describe(file: &File, found: &Metadata) -> io::Result<Option<Descr
     };
     let names = if found.is_symlink() { Vec::new() } else { attribute_names(file)? };
     let mut attributes = BTreeMap::new();
-    for name in names.iter().filter(|name| is_copied_attribute(name)) {
-        let mut value = Vec::with_capacity(ATTRIBUTE_BYTES_MAX);
+    for name in names.iter().filter(|name| is_of_application(name)) {
+        let mut value = Vec::with_capacity(attributes::BYTES_MAX);
         match sys::getxattr(path_of(file), name.as_slice(), spare_capacity(&mut value)) {
             Ok(_) => drop(attributes.insert(name.clone(), value.as_slice().into())),
             Err(Errno::NODATA) => {}
@@ -109,7 +113,7 @@ pub(super) fn set_metadata(file: &File, inode: &Inode) -> io::Result<()> {
     if !matches!(inode.kind, Kind::SymbolicLink(_)) {
         // A new entry inherits ACLs from its directory.
         for name in attribute_names(file)? {
-            if is_copied_attribute(&name) && !inode.attributes.contains_key(&name) {
+            if is_of_application(&name) && !inode.attributes.contains_key(&name) {
                 sys::removexattr(path_of(file), name)?;
             }
         }
@@ -131,9 +135,13 @@ pub(super) fn set_metadata(file: &File, inode: &Inode) -> io::Result<()> {
     Ok(sys::utimensat(sys::CWD, path_of(file), &times, AtFlags::empty())?)
 }
 
-/// Reads the first `bytes` of a file, and passes on each block that is no hole.
-pub(super) fn read_blocks(file: &File, bytes: u64, mut take: impl FnMut(Block, &[u8])) -> io::Result<()> {
-    let (mut data, mut offset) = (Vec::new(), 0);
+/// Passes on each block that is no hole. The range must begin where a block does.
+pub(super) fn read_blocks(
+    file: &File,
+    range: Range<u64>,
+    mut take: impl FnMut(Block, &[u8]),
+) -> io::Result<()> {
+    let (mut data, Range { start: mut offset, end: bytes }) = (Vec::new(), range);
     while offset < bytes {
         let number = u32::try_from(offset / BLOCK_BYTES).map_err(|_| io::ErrorKind::FileTooLarge)?;
         read_at(file, offset, (bytes - offset).min(BLOCK_BYTES), &mut data)?;
@@ -187,7 +195,7 @@ fn attribute_names(file: &File) -> io::Result<Vec<Vec<u8>>> {
     if sys::flistxattr_query(file) == Ok(0) {
         return Ok(Vec::new());
     }
-    let mut list = Vec::with_capacity(ATTRIBUTE_BYTES_MAX);
+    let mut list = Vec::with_capacity(attributes::BYTES_MAX);
     match sys::listxattr(path_of(file), spare_capacity(&mut list)) {
         Ok(_) | Err(Errno::NOTSUP) => {
             Ok(list.split(|byte| *byte == 0).filter(|name| !name.is_empty()).map(Vec::from).collect())

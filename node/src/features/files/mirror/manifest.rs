@@ -14,12 +14,12 @@ use stead_proto::features::files::FilePath;
 use stead_proto::features::files::mirror::Amount;
 use stead_proto::limits::FILES_MAX;
 
+use crate::base::attributes::is_of_application;
+
 /// What a change of a file costs at least.
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 /// Enough for the blocks of 500 GB.
 pub(super) const ENCODED_BYTES_MAX: usize = 256 << 20;
-/// The attributes with ACLs (acl(5)).
-pub(super) const ACCESS_LISTS: [&[u8]; 2] = [b"system.posix_acl_access", b"system.posix_acl_default"];
 /// Setuid and setgid.
 pub(super) const PRIVILEGED_BITS: u32 = 0o6000;
 
@@ -229,16 +229,11 @@ impl Inode {
         self.mode & !bits == 0
             && (0..1_000_000_000).contains(&self.modified.1)
             && ![self.user, self.group].contains(&u32::MAX)
-            && self.attributes.keys().all(|name| is_copied_attribute(name))
+            && self.attributes.keys().all(|name| is_of_application(name))
             && (self.kind == Kind::File || self.bytes == 0)
             && self.blocks.is_sorted_by(|(first, _), (second, _)| first < second)
             && self.blocks.iter().all(|(number, hash)| self.block_bytes(*number) > 0 && *hash != Hash::HOLE)
     }
-}
-
-/// The others give privileges, or belong to the server's own policy.
-pub(super) fn is_copied_attribute(name: &[u8]) -> bool {
-    name.starts_with(b"user.") || ACCESS_LISTS.contains(&name)
 }
 
 pub(super) fn offset_of(block: u32) -> u64 {

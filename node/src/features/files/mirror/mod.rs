@@ -6,14 +6,17 @@
 mod accounts;
 pub(super) mod archive;
 mod capture;
+mod contents;
 mod copy;
 mod disk;
 mod fetch;
 mod history;
+mod inspection;
 mod loss;
 mod manifest;
 mod offer;
 mod open_files;
+mod parallel;
 mod peers;
 mod plan;
 mod report;
@@ -32,7 +35,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::handover::{Obstacle, Round, Sending};
-use stead_proto::features::files::mirror::{Facts, Role, Step};
+use stead_proto::features::files::mirror::{Facts, HELD_FOR, Role, Step};
 use stead_proto::features::files::spec::{Mirror, Owners};
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
@@ -47,6 +50,7 @@ use archive::Marker;
 use capture::Capture;
 use copy::{LocalCopy, Settings};
 use fetch::Listed;
+use inspection::Inspection;
 pub(super) use offer::Offer;
 use peers::Peers;
 use scanner::Scanner;
@@ -77,6 +81,11 @@ struct Mirroring<'a> {
     writers: Writers,
     peers: Peers,
     capture: Capture,
+    inspection: Inspection<'a>,
+    /// Those of this server, as of this round.
+    accounts: Accounts,
+    /// Whether the jobs of a starting holder run already, as of this round.
+    are_jobs_running: bool,
     brake: Brake,
     role: Role,
     role_since: Instant,
@@ -94,6 +103,8 @@ struct Following {
     listed: Option<Listed>,
     /// Of the last try.
     outcome: Option<Outcome>,
+    /// When it first refused a snapshot after the last that it took.
+    held_since: Option<Instant>,
     /// Those of this server when it last took one, and the paths whose accounts were missing.
     accounts: Option<Accounts>,
     without_account: Vec<Vec<u8>>,
@@ -154,6 +165,9 @@ impl<'a> Mirroring<'a> {
             writers: Writers::new(&job.context.run_dir, &spec.endpoint, &job.name),
             peers: Peers::new(),
             capture: Capture::new(),
+            inspection: Inspection::new(&job.spec, home),
+            accounts: Accounts::default(),
+            are_jobs_running: false,
             brake: Brake::load(home),
             role: Role::Standby,
             role_since: now,
@@ -186,7 +200,10 @@ impl<'a> Mirroring<'a> {
             self.peers
                 .note_copy(self.copy.usable_version().filter(|_| self.copy.is_whole()), 2 * self.job.half());
         }
-        if done.is_err() {
+        self.inspection.run(&self.copy, self.role == Role::Writer && self.job.has_suspect_peer());
+        // Jobs may have run here before the section was added.
+        let is_unread = self.copy.record.version.is_none() && self.peers.versions().is_empty();
+        if done.is_err() || is_unread {
             self.end_sending(Err(Obstacle::CannotRead));
         } else if !self.copy.record.is_original {
             // No job has run here, so there is nothing to send.
@@ -204,17 +221,17 @@ impl<'a> Mirroring<'a> {
         if std::mem::replace(&mut self.role, role) != role {
             (self.role_since, self.catch_up_until) = (Instant::now(), Instant::now() + CATCH_UP_WITHIN);
         }
-        self.sending = self.job.handover().map(|handover| {
-            let begun = self.sending.take().filter(|sending| sending.handover == handover);
-            begun.unwrap_or_else(|| {
-                self.copy.scanner.iter_mut().for_each(Scanner::walk_soon);
-                Sending::new(handover, clock::now())
-            })
-        });
+        if self.job.renew(&mut self.sending) {
+            self.copy.scanner.iter_mut().for_each(Scanner::walk_soon);
+        }
+        self.are_jobs_running =
+            role == Role::Starting && self.runtime.block_on(self.writers.are_running()).unwrap_or(false);
+        if self.spec.owners == Owners::Names {
+            self.accounts = Accounts::of_this_server();
+        }
         let servers = self.job.context.states.borrow().files_servers(&self.job.name);
-        let accounts = self.accounts();
         let mut offered = self.copy.offer.lock();
-        (offered.is_hurried, offered.accounts) = (false, accounts);
+        (offered.is_hurried, offered.accounts) = (false, self.accounts.clone());
         offered.state.get_or_insert_default().is_leaving = self.sending.is_some();
         offered.sent.retain(|node, _| servers.contains(node));
         drop(offered);
@@ -226,7 +243,7 @@ impl<'a> Mirroring<'a> {
 
     /// The first look at a large directory takes long. Jobs that run there already must be able to restart meanwhile.
     fn look(&mut self) -> io::Result<()> {
-        if self.role == Role::Starting && self.runtime.block_on(self.writers.are_running()) {
+        if self.are_jobs_running {
             return Ok(());
         }
         let begun = Instant::now();
@@ -241,8 +258,8 @@ impl<'a> Mirroring<'a> {
             && copy.usable_version().is_none()
             && self.peers.versions().is_empty();
         let has_refused = self.following.outcome == Some(Outcome::Held);
-        let is_chosen = self.role == Role::Starting
-            && (is_last_resort || has_refused || self.runtime.block_on(self.writers.are_running()));
+        let is_chosen =
+            self.role == Role::Starting && (is_last_resort || has_refused || self.are_jobs_running);
         let mut peers = self.peers.versions();
         // This server learns of that request in a moment.
         peers.retain(|node, _| self.role != Role::Writer || !self.has_later_answer(*node));
@@ -256,7 +273,7 @@ impl<'a> Mirroring<'a> {
             own: copy.usable_version(),
             is_original: copy.record.is_original,
             is_whole: copy.is_whole()
-                && (self.role != Role::Standby || self.following.accounts == Some(self.accounts())),
+                && (self.role != Role::Standby || self.following.accounts.as_ref() == Some(&self.accounts)),
             was_current,
             is_chosen,
             has_tried: Instant::now() >= self.catch_up_until + extra_time,
@@ -271,6 +288,7 @@ impl<'a> Mirroring<'a> {
         let holder = self.job.context.states.borrow().files_holder(&self.job.name);
         let begun =
             self.copy.begin(self.peers.versions().values().max(), holder.map_or(0, |(_, index)| index));
+        self.inspection.run(&self.copy, self.job.has_suspect_peer());
         self.writers.allow()?;
         self.following = Following::default();
         self.job.hurry_peers();
@@ -318,7 +336,7 @@ impl<'a> Mirroring<'a> {
         if self.copy.record.is_original || self.following.accounts.is_none() || !self.copy.is_whole() {
             self.runtime.block_on(self.writers.stop())?;
         }
-        let (role, accounts) = (role_of(&self.writers), self.accounts());
+        let (role, accounts) = (role_of(&self.writers), self.accounts.clone());
         let gives_up = || role_of(&self.writers) != role;
         let peer = Remote { job: self.job, runtime: self.runtime, node, gives_up: &gives_up };
         let listed = fetch::latest(&peer, self.following.listed.take())?;
@@ -330,18 +348,19 @@ impl<'a> Mirroring<'a> {
             self.following.without_account = accounts.translate(&listed.accounts, &mut manifest);
         }
         self.following.listed = Some(listed);
-        let usual = if brake::is_accepted(self.job, node) { Cause::Decision } else { Cause::Following };
         let target = Target {
             version,
             manifest,
-            cause: ordered.unwrap_or(usual),
+            cause: ordered.unwrap_or_else(|| self.usual_cause(node)),
             peer: &peer,
             end: Instant::now() + FETCH_FOR,
         };
         match *self.following.outcome.insert(take::prepare(&mut self.copy, target)?) {
-            Outcome::Lacking { arrived: 0, .. } | Outcome::Held => {}
+            Outcome::Lacking { arrived: 0, .. } => {}
+            Outcome::Held => _ = self.following.held_since.get_or_insert_with(Instant::now),
             Outcome::Lacking { .. } => self.catch_up_until = Instant::now() + CATCH_UP_WITHIN,
             Outcome::Ready => {
+                self.following.held_since = None;
                 take::confirm(&mut self.copy).inspect_err(|_| drop(marker.set_current(None)))?;
                 (self.following.accounts, self.catch_up_until) = (Some(accounts), Instant::now());
                 if let Some(cause) = ordered {
@@ -352,13 +371,24 @@ impl<'a> Mirroring<'a> {
         Ok(())
     }
 
+    fn usual_cause(&self, peer: NodeId) -> Cause {
+        let is_overdue = self.following.held_since.is_some_and(|since| since.elapsed() >= HELD_FOR);
+        if brake::is_accepted(self.job, peer) {
+            Cause::Decision
+        } else if is_overdue && self.role == Role::Standby {
+            Cause::Overdue
+        } else {
+            Cause::Following
+        }
+    }
+
     fn check_root_inputs(&mut self) -> io::Result<()> {
         if self.following.root_inputs_checked_at.is_some_and(|at| at.elapsed() < ROOT_INPUTS_EVERY) {
             return Ok(());
         }
         let mut files = Vec::new();
         for (_, target) in self.job.context.state().site.jobs_of(&self.spec.endpoint) {
-            files.extend(self.runtime.block_on(jobs::definition_files(target)));
+            files.extend(self.runtime.block_on(jobs::definition_files(target))?);
         }
         if let Some(path) = root_inputs::first(&self.copy.settings, files, &root_inputs::SYSTEM_DIRECTORIES) {
             return Err(io::Error::other(format!("root takes orders from {path:?}. Add it to `exclude`")));
@@ -371,10 +401,6 @@ impl<'a> Mirroring<'a> {
         if let Some(sending) = &self.sending {
             self.job.report_sent(sending.handover, result);
         }
-    }
-
-    fn accounts(&self) -> Accounts {
-        if self.spec.owners == Owners::Names { Accounts::of_this_server() } else { Accounts::default() }
     }
 
     /// A holder that has waited for long has no copy, and haste does not help.

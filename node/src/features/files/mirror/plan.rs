@@ -29,6 +29,9 @@ pub(super) struct Replacement {
     pub(super) base: Option<FilePath>,
     /// Those that must be written.
     pub(super) blocks: Vec<Block>,
+    /// Whether it is put into a new directory before that gets its name. A stored plan has none of these.
+    #[serde(skip)]
+    pub(super) comes_with_directory: bool,
 }
 
 impl Plan {
@@ -112,6 +115,9 @@ fn replacements(
             inode: Inode { blocks: Vec::new(), ..Inode::clone(inode) },
             base: base.map(|(path, _)| path.clone()),
             blocks: base.map_or_else(|| inode.blocks.clone(), |(_, old)| inode.blocks_since(old)),
+            comes_with_directory: base.is_none()
+                && !new_links.contains_key(path)
+                && !old.has_directory(parent_of(path)),
         });
     }
     all

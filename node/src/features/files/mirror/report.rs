@@ -2,16 +2,17 @@
 //!
 //! **Invariant.** A standby reports files only while a takeover would find them whole.
 
+use std::path::Path;
 use std::{fs, io};
 
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::mirror::Role;
 
 use super::Mirroring;
-use super::take::{Outcome, lost_directory};
+use super::take::{Outcome, deleted_directory, lost_directory};
 use crate::base::disk::explain;
 use crate::features::files::brake::held_text;
-use crate::features::files::job::{PATIENCE, SILENCE_LASTS_AFTER, silence_text};
+use crate::features::files::job::{SILENCE_LASTS_AFTER, silence_text};
 use crate::features::files::omissions::{self, Omission};
 
 impl Mirroring<'_> {
@@ -30,11 +31,13 @@ impl Mirroring<'_> {
         let without_account =
             self.following.without_account.iter().map(|path| (path.as_slice(), Omission::Account));
         let of_original = copy.scanner.iter().filter(|_| is_original).flat_map(|scanner| scanner.omissions());
+        let links = self.inspection.uncovered_links(&self.job.context.state().site);
+        let links = links.iter().filter(|_| is_original).map(|link| (link.as_bytes(), Omission::LinkTarget));
         let problem = if is_held {
             Some(held_text(
                 self.job,
                 &format!(
-                    "lost many files of {}, or a directory to a link, and copies no later change",
+                    "lost many files of {}, or a directory to a link, and copies no later change for now",
                     self.job.name
                 ),
             ))
@@ -55,16 +58,12 @@ impl Mirroring<'_> {
             problem,
             is_held,
             answer: self.brake.now.answer,
-            ..omissions::seen(&self.job.spec.acknowledged, of_original.chain(without_account))
+            ..omissions::seen(&self.job.spec.acknowledged, of_original.chain(links).chain(without_account))
         }
     }
 
-    fn patience(&self) -> std::time::Duration {
-        PATIENCE + 4 * self.job.half()
-    }
-
     fn is_stale(&self) -> bool {
-        self.peers.current_at.unwrap_or(self.peers.since).elapsed() > self.patience()
+        self.peers.current_at.unwrap_or(self.peers.since).elapsed() > self.job.patience()
     }
 
     /// The texts name nothing that keeps changing, because each new text is a line in the incident.
@@ -84,12 +83,12 @@ impl Mirroring<'_> {
         }
         let captured_at = copy.present.as_ref().map_or(self.peers.since, |present| present.seen_at);
         if let Some(obstacle) =
-            self.capture.obstacle.as_ref().filter(|_| captured_at.elapsed() > self.patience())
+            self.capture.obstacle.as_ref().filter(|_| captured_at.elapsed() > self.job.patience())
         {
             return Some(format!("gets no snapshot of {name}: {obstacle}"));
         }
         if let Some(node) =
-            self.peers.heard_at.keys().find(|node| self.peers.silent_for(**node) > self.patience())
+            self.peers.heard_at.keys().find(|node| self.peers.silent_for(**node) > self.job.patience())
         {
             let peer = state.name_of(*node);
             return Some(match self.role {
@@ -103,11 +102,17 @@ impl Mirroring<'_> {
                 None => format!("has no whole copy of {name} yet"),
             });
         }
-        let lost = lost_directory(&copy.settings.home);
-        fs::read_dir(&lost).ok()?.next()?.ok()?;
-        Some(format!(
-            "had changes of {name} that the other servers lack. Those files are in {}. Take what you need, then delete that",
-            lost.display()
-        ))
+        self.inspection.scripts.problem(name).or_else(|| self.kept_files())
+    }
+
+    fn kept_files(&self) -> Option<String> {
+        let (name, home) = (&self.job.name, &self.copy.settings.home);
+        let kinds = [
+            (deleted_directory(home), format!("has kept the many files of {name} that the holder has lost")),
+            (lost_directory(home), format!("had changes of {name} that the other servers lack")),
+        ];
+        let has_files = |path: &Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
+        let (path, what) = kinds.into_iter().find(|(path, _)| has_files(path))?;
+        Some(format!("{what}. Those files are in {}. Take what you need, then delete that", path.display()))
     }
 }

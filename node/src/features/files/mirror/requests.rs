@@ -94,7 +94,7 @@ impl Mirroring<'_> {
         let record = &mut self.copy.record;
         (record.version, record.digest, record.entries) =
             (Some(version), present.digest, present.amount.files);
-        self.following.outcome = None;
+        (self.following.outcome, self.following.held_since) = (None, None);
         self.copy.store().map(|()| answer)
     }
 
@@ -115,7 +115,7 @@ impl Mirroring<'_> {
             None if !state.history.contains(&time) => return Ok(Some(FilesAnswer::Done)),
             None => {
                 let mut listed = fetch::earlier(&peer, time)?;
-                self.accounts().translate(&listed.accounts, &mut listed.manifest);
+                self.accounts.translate(&listed.accounts, &mut listed.manifest);
                 listed.manifest
             }
         };

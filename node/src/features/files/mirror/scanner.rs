@@ -16,9 +16,11 @@ use serde::{Deserialize, Serialize};
 use stead_proto::features::files::{FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 
-use super::disk::{self, Described};
-use super::manifest::{Entry, Inode, Kind, Manifest, parent_of};
+use super::contents::Contents;
+use super::disk::{self, Described, Key, key_of};
+use super::manifest::{Block, Entry, Inode, Kind, Manifest, parent_of};
 use super::open_files::OpenFiles;
+use super::parallel;
 use super::spool::Spool;
 use crate::base::clock;
 use crate::base::disk::Stamp;
@@ -33,8 +35,6 @@ const PAUSE_PER_WALK: u32 = 200;
 /// Linux has written a file to the disk by then. Before, a power cut could keep its stamp and lose its content.
 const WRITTEN_WITHIN_MS: u64 = 120_000;
 
-/// The inode and the device.
-pub(super) type Key = (u64, u64);
 /// It is stored, so that a restart need not read all files.
 pub(super) type Cache = BTreeMap<Key, Known>;
 
@@ -72,6 +72,7 @@ pub(super) struct Scanner {
     watcher: Watcher,
     names: BTreeMap<FilePath, Key>,
     inodes: Cache,
+    contents: Contents,
     /// What the next pass reads.
     doubtful: Paths,
     /// In the last pass.
@@ -81,6 +82,24 @@ pub(super) struct Scanner {
     changes: u64,
     /// The last one, with that count.
     manifest: Option<(u64, Arc<Manifest>)>,
+}
+
+impl Known {
+    /// `None` unless it is a regular file with one name.
+    pub(super) fn of_file(
+        path: &FilePath,
+        file: File,
+        blocks: impl FnOnce(File, &Metadata) -> io::Result<Vec<Block>>,
+    ) -> Option<(Key, Self)> {
+        let found = file.metadata().ok().filter(|found| found.is_file() && found.nlink() == 1)?;
+        let Described { inode, is_privileged } = disk::describe(&file, &found).ok()??;
+        let (inode, stamp) =
+            (Inode { blocks: blocks(file, &found).ok()?, ..inode }.into(), Some(Stamp::of(&found)));
+        Some((
+            key_of(&found),
+            Self { inode, stamp, path: path.clone(), is_privileged, has_hard_links: false },
+        ))
+    }
 }
 
 impl Scanner {
@@ -94,6 +113,7 @@ impl Scanner {
             watcher: Watcher::default(),
             names: BTreeMap::new(),
             inodes,
+            contents: Contents::default(),
             doubtful: Paths::new(),
             mapped: Paths::new(),
             next_walk: Instant::now(),
@@ -115,12 +135,21 @@ impl Scanner {
         self.doubtful.extend(paths);
     }
 
+    /// Takes files that are about to appear, and that no other program has been able to open so far.
+    pub(super) fn learn(&mut self, files: impl Iterator<Item = (Key, Known)>) {
+        let now = clock::unix_ms();
+        for (key, known) in files.filter(|(_, known)| known.stamp.is_some_and(|stamp| stamp.is_settled(now)))
+        {
+            self.inodes.entry(key).or_insert(known);
+        }
+    }
+
     /// Has the next pass look at everything.
     pub(super) fn walk_soon(&mut self) {
         self.next_walk = Instant::now();
     }
 
-    /// Returns whether the result is of one instant.
+    /// Returns whether the result is of one instant. After a pause, [`Self::check_skipped`] must confirm that.
     pub(super) fn pass(&mut self, pass: Pass<'_>) -> io::Result<bool> {
         let changes_before = self.changes;
         self.has_events();
@@ -134,7 +163,19 @@ impl Scanner {
             self.busy = self.doubtful.first().cloned();
             return Ok(false);
         }
-        Ok(is_same || (!self.watcher.is_blind() && (is_paused || self.mapped.is_empty())))
+        let was_still = is_same || (!self.watcher.is_blind() && (is_paused || self.mapped.is_empty()));
+        Ok(was_still && (pass.paused_until.is_some() || self.check_skipped()))
+    }
+
+    /// Returns whether all that the passes have not read of growing files is as it was.
+    pub(super) fn check_skipped(&mut self) -> bool {
+        let changed = self.contents.check();
+        for key in &changed {
+            self.inodes.entry(*key).and_modify(|known| known.stamp = None);
+            let names = self.names.iter().filter(|(_, of_name)| *of_name == key);
+            self.doubtful.extend(names.map(|(path, _)| path.clone()));
+        }
+        changed.is_empty()
     }
 
     /// The same pointer for as long as nothing changes.
@@ -166,6 +207,7 @@ impl Scanner {
             entries.push((path.clone(), entry));
         }
         self.inodes.retain(|key, _| first_names.contains_key(key));
+        self.contents.retain(|key| first_names.contains_key(key));
         let manifest =
             Arc::new(Manifest { top, entries: entries.into_iter().collect(), excluded_directories });
         self.manifest = Some((self.changes, manifest.clone()));
@@ -192,6 +234,7 @@ impl Scanner {
         let written_unix_ms = clock::unix_ms().saturating_sub(WRITTEN_WITHIN_MS);
         let mut cache = self.inodes.clone();
         cache.retain(|_, known| known.stamp.is_some_and(|stamp| stamp.changed_unix_ms() < written_unix_ms));
+        cache.retain(|key, _| self.contents.is_checked(key));
         cache
     }
 
@@ -280,6 +323,7 @@ impl Scanner {
         found: Vec<(FilePath, Metadata)>,
         pass: Pass<'_>,
     ) -> io::Result<()> {
+        self.read_new_files(&found, pass.spool);
         let mut unlinked = BTreeSet::new();
         for (path, listed) in found {
             let examined =
@@ -313,6 +357,27 @@ impl Scanner {
         Ok(())
     }
 
+    /// It only saves time: [`Self::examine`] reads what has failed here, or has changed since.
+    fn read_new_files(&mut self, found: &[(FilePath, Metadata)], spool: Option<&Spool>) {
+        let (top, now) = (&self.top, clock::unix_ms());
+        let is_new = |(path, file): &&(FilePath, Metadata)| {
+            file.is_file()
+                && file.nlink() == 1
+                && Stamp::of(file).is_settled(now)
+                && !self.inodes.contains_key(&key_of(file))
+                && !self.mapped.contains(path)
+        };
+        let new: Vec<_> = found.iter().filter(is_new).collect();
+        let blocks = |file, found: &Metadata| {
+            Contents::default().read((key_of(found), file), found.len(), &Inode::default(), spool)
+        };
+        let read = parallel::map(&new, |(path, listed)| {
+            let file = disk::open(top, path.as_bytes(), OFlags::RDONLY).ok()??;
+            Known::of_file(path, file, blocks).filter(|(_, known)| known.stamp == Some(Stamp::of(listed)))
+        });
+        self.inodes.extend(read.into_iter().flatten());
+    }
+
     /// Reads an entry unless it is known. `None` if it is gone, or is not copied.
     fn examine(&mut self, path: &FilePath, listed: &Metadata, pass: Pass<'_>) -> io::Result<Option<Key>> {
         if self.skipped.contains_key(path) {
@@ -338,14 +403,9 @@ impl Scanner {
         };
         let old = self.inodes.get(&key_of(&found)).map(|known| known.inode.clone());
         if inode.kind == Kind::File {
-            disk::read_blocks(&file, inode.bytes, |(number, hash), data| {
-                if let Some(spool) = pass.spool
-                    && old.as_ref().and_then(|old| old.block(number)) != Some(hash)
-                {
-                    spool.add(hash, data);
-                }
-                inode.blocks.push((number, hash));
-            })?;
+            let none = Inode::default();
+            let old = old.as_deref().unwrap_or(&none);
+            inode.blocks = self.contents.read((key_of(&found), file), inode.bytes, old, pass.spool)?;
         }
         let inode = old.filter(|old| **old == inode).unwrap_or_else(|| {
             self.note_change(path.clone());
@@ -385,10 +445,6 @@ impl Scanner {
     fn note_change(&mut self, path: FilePath) {
         (self.changes, self.busy) = (self.changes + 1, Some(path));
     }
-}
-
-pub(super) fn key_of(entry: &Metadata) -> Key {
-    (entry.ino(), entry.dev())
 }
 
 fn too_many() -> io::Error {

@@ -13,10 +13,11 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use stead_proto::features::files::FilePath;
 
-use super::disk::{self, open_existing};
+use super::disk::{self, Key, key_of, open_existing};
 use super::manifest::{Block, Hash, Kind, offset_of, parent_of};
+use super::parallel;
 use super::plan::{Plan, Replacement};
-use super::scanner::{Key, key_of};
+use super::scanner::{Known, Scanner};
 use crate::base::disk::ensure_room;
 use crate::base::no_follow::path_of;
 
@@ -25,8 +26,8 @@ const DIRECTORY: &str = ".stead-next";
 
 pub(super) struct Staging {
     directory: File,
-    /// By the path that it will get. Each block lies at its own offset.
-    fetched: BTreeMap<FilePath, BTreeMap<u32, Hash>>,
+    /// By [its place](place_of). Each block lies at its own offset.
+    fetched: BTreeMap<Vec<u8>, BTreeMap<u32, Hash>>,
 }
 
 /// All that the rest of a switch needs.
@@ -51,13 +52,14 @@ impl Staging {
     /// The blocks that the plan still needs. What an earlier snapshot has brought is used, or deleted.
     pub(super) fn lacking<'a>(&mut self, plan: &'a Plan) -> io::Result<Vec<(&'a Replacement, Block)>> {
         let files = plan.files.iter().filter(|file| file.inode.kind == Kind::File);
-        let paths: BTreeSet<&FilePath> = files.clone().map(|file| &file.path).collect();
-        for (path, _) in self.fetched.extract_if(.., |path, _| !paths.contains(path)) {
-            sys::unlinkat(&self.directory, name_of(&path), AtFlags::empty())?;
+        let places: Vec<Vec<u8>> = files.clone().map(place_of).collect();
+        let used: BTreeSet<&Vec<u8>> = places.iter().collect();
+        for (place, _) in self.fetched.extract_if(.., |place, _| !used.contains(place)) {
+            sys::unlinkat(&self.directory, place, AtFlags::empty())?;
         }
         let mut all = Vec::new();
-        for file in files {
-            let fetched = self.fetched.get(&file.path);
+        for (file, place) in files.zip(&places) {
+            let fetched = self.fetched.get(place);
             let lacks = |(number, hash): &Block| fetched.and_then(|blocks| blocks.get(number)) != Some(hash);
             all.extend(file.written().filter(lacks).map(|block| (file, block)));
         }
@@ -65,6 +67,10 @@ impl Staging {
             &self.directory,
             all.iter().map(|(file, (number, _))| file.inode.block_bytes(*number)).sum(),
         )?;
+        let in_new = plan.files.iter().filter(|file| file.comes_with_directory);
+        for directory in in_new.map(|file| parent_of(&file.path)).collect::<BTreeSet<_>>() {
+            make_directory(&self.directory, name_of_directory(directory).as_bytes())?;
+        }
         Ok(all)
     }
 
@@ -73,8 +79,9 @@ impl Staging {
         if u64::try_from(data.len()) != Ok(file.inode.block_bytes(number)) || Hash::of(data) != hash {
             return Ok(false);
         }
-        let staged = self.create(&file.path)?;
-        let fetched = self.fetched.entry(file.path.clone()).or_default();
+        let place = place_of(file);
+        let staged = self.create(&place)?;
+        let fetched = self.fetched.entry(place).or_default();
         // The write may fail halfway.
         fetched.insert(number, Hash::HOLE);
         staged.write_all_at(data, offset_of(number))?;
@@ -82,58 +89,66 @@ impl Staging {
         Ok(true)
     }
 
-    /// Nothing must be lacking. `key_at` tells which file the plan expects at a path.
-    pub(super) fn seal(
-        self,
-        top: &File,
-        plan: Plan,
-        key_at: impl Fn(&FilePath) -> Option<Key>,
-    ) -> io::Result<Switch> {
+    /// Nothing must be lacking. `scanner` learns of the new files, so that it need not read them again.
+    pub(super) fn seal(self, top: &File, mut plan: Plan, scanner: &mut Scanner) -> io::Result<Switch> {
+        let new: Vec<&Replacement> = plan.files.iter().filter(|file| file.base.is_none()).collect();
+        let completed = parallel::map(&new, |file| {
+            self.complete(file).map_err(|error| disk::at(file.path.as_bytes(), &error))
+        });
+        let written = completed.into_iter().collect::<io::Result<Vec<_>>>()?;
+        plan.files.retain(|file| !file.comes_with_directory);
+
         let mut patch_bytes = 0;
         for file in &plan.files {
-            let Some(base) = &file.base else {
-                self.complete(file).map_err(|error| disk::at(file.path.as_bytes(), &error))?;
-                continue;
-            };
+            let Some(base) = &file.base else { continue };
             let (parent, name) =
                 (open_existing(top, parent_of(base), OFlags::DIRECTORY)?, name_of_base(&file.path));
             sys::linkat(parent, base.parts().1, &self.directory, &name, AtFlags::empty())?;
             let linked = open_existing(&self.directory, name.as_bytes(), OFlags::PATH)?.metadata()?;
-            if Some(key_of(&linked)) != key_at(base) || !linked.is_file() {
+            if Some(key_of(&linked)) != scanner.key_of(base) || !linked.is_file() {
                 return Err(io::Error::other(format!("a program here has replaced {base}")));
             }
             patch_bytes += file.written().map(|(number, _)| file.inode.block_bytes(number)).sum::<u64>();
         }
         ensure_room(&self.directory, patch_bytes)?;
         sys::syncfs(top)?;
+        scanner.learn(written.into_iter().flatten());
         Ok(Switch { plan, staging_inode: self.directory.metadata()?.ino() })
     }
 
-    fn complete(&self, Replacement { path, inode, blocks, .. }: &Replacement) -> io::Result<()> {
-        let make_node = |kind| sys::mknodat(&self.directory, name_of(path), kind, Mode::empty(), 0);
+    fn complete(
+        &self,
+        file @ Replacement { inode, blocks, .. }: &Replacement,
+    ) -> io::Result<Option<(Key, Known)>> {
+        let place = &*place_of(file);
+        let make_node = |kind| sys::mknodat(&self.directory, place, kind, Mode::empty(), 0);
         match &inode.kind {
-            Kind::SymbolicLink(target) => sys::symlinkat(target.as_slice(), &self.directory, name_of(path))?,
+            Kind::SymbolicLink(target) => sys::symlinkat(target.as_slice(), &self.directory, place)?,
             Kind::Pipe => make_node(FileType::Fifo)?,
             Kind::Socket => make_node(FileType::Socket)?,
             Kind::File | Kind::Directory => {
-                let staged = self.create(path)?;
+                let staged = self.create(place)?;
                 if staged.metadata()?.len() != inode.bytes {
                     staged.set_len(inode.bytes)?;
                 }
-                for number in self.fetched.get(path).into_iter().flat_map(BTreeMap::keys) {
+                for number in self.fetched.get(place).into_iter().flat_map(BTreeMap::keys) {
                     if blocks.binary_search_by_key(number, |(number, _)| *number).is_err() {
                         disk::make_hole(&staged, inode, *number)?;
                     }
                 }
-                return disk::set_metadata(&staged, inode);
+                disk::set_metadata(&staged, inode)?;
+                // A link would change the stamp of any other.
+                let describe = || Known::of_file(&file.path, staged, |_, _| Ok(blocks.clone()));
+                return Ok(file.comes_with_directory.then(describe).flatten());
             }
         }
-        disk::set_metadata(&open_existing(&self.directory, name_of(path).as_bytes(), OFlags::PATH)?, inode)
+        disk::set_metadata(&open_existing(&self.directory, place, OFlags::PATH)?, inode)?;
+        Ok(None)
     }
 
-    fn create(&self, path: &FilePath) -> io::Result<File> {
+    fn create(&self, place: &[u8]) -> io::Result<File> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        Ok(sys::openat(&self.directory, name_of(path), flags, Mode::RUSR | Mode::WUSR)?.into())
+        Ok(sys::openat(&self.directory, place, flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 }
 
@@ -152,7 +167,7 @@ impl Switch {
             change(path, &|| remove_entry(top, path, *is_directory))?;
         }
         for path in directories.keys() {
-            change(path, &|| make_directory(top, path))?;
+            change(path, &|| place_directory(&staging, top, path))?;
         }
         for file in files {
             let mut staged = name_of(&file.path);
@@ -208,8 +223,17 @@ fn remove_entry(top: &File, path: &FilePath, is_directory: bool) -> io::Result<(
     }
 }
 
-fn make_directory(top: &File, path: &FilePath) -> io::Result<()> {
-    match sys::mkdirat(open_existing(top, parent_of(path), OFlags::DIRECTORY)?, path.parts().1, Mode::RWXU) {
+/// A new one may wait with its files. That is much quicker than a link for each.
+fn place_directory(staging: &File, top: &File, path: &FilePath) -> io::Result<()> {
+    let (parent, name) = (open_existing(top, parent_of(path), OFlags::DIRECTORY)?, path.parts().1);
+    match sys::renameat(staging, name_of_directory(path.as_bytes()), &parent, name) {
+        Err(Errno::NOENT | Errno::NOTEMPTY | Errno::EXIST) => make_directory(&parent, name),
+        renamed => Ok(renamed?),
+    }
+}
+
+fn make_directory(parent: &File, name: &[u8]) -> io::Result<()> {
+    match sys::mkdirat(parent, name, Mode::RWXU) {
         Ok(()) | Err(Errno::EXIST) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -239,6 +263,19 @@ fn link(staging: &File, staged: &str, top: &File, path: &FilePath) -> io::Result
         Err(Errno::EXIST) => Ok(sys::unlinkat(&parent, name, AtFlags::empty()).and_then(|()| link())?),
         linked => Ok(linked?),
     }
+}
+
+/// Where a file, or its changed blocks, wait in the staging directory.
+fn place_of(Replacement { path, comes_with_directory, .. }: &Replacement) -> Vec<u8> {
+    if *comes_with_directory {
+        [name_of_directory(parent_of(path)).as_bytes(), b"/", path.parts().1].concat()
+    } else {
+        name_of(path).into()
+    }
+}
+
+fn name_of_directory(path: &[u8]) -> String {
+    format!("{}.directory", Hash::of(path).file_name())
 }
 
 fn name_of(path: &FilePath) -> String {

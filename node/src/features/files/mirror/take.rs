@@ -17,11 +17,13 @@ use stead_proto::features::files::sqlite::{Live, Version};
 use stead_proto::limits::DAY_MS;
 
 use super::copy::{LocalCopy, Record};
+use super::disk::{self, key_of};
+use super::fetch;
+use super::loss;
 use super::manifest::{Manifest, parent_of};
 use super::plan::Plan;
-use super::scanner::{Scanner, key_of};
+use super::scanner::Scanner;
 use super::staging::Staging;
-use super::{disk, fetch, loss};
 use crate::base::clock;
 use crate::base::disk::{Stamp, total_and_free_bytes};
 use crate::features::files::intake::{CHANGE_BYTES, over_quota};
@@ -36,6 +38,8 @@ const TICK_MS_MAX: u64 = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Following,
+    /// The same, after a change was held for long enough.
+    Overdue,
     /// An operator has accepted or rejected a change.
     Decision,
     Restore,
@@ -61,9 +65,20 @@ pub(super) enum Outcome {
     Held,
 }
 
+impl Cause {
+    const fn is_ordered(self) -> bool {
+        matches!(self, Self::Decision | Self::Restore)
+    }
+}
+
 /// Where the changes are that visitors have made only here.
 pub(super) fn lost_directory(home: &Path) -> PathBuf {
     home.join("lost")
+}
+
+/// Where the files of a mass deletion are, if no operator has decided about it in time.
+pub(super) fn deleted_directory(home: &Path) -> PathBuf {
+    home.join("deleted")
 }
 
 /// Fetches what is lacking. The directory stays as it is.
@@ -82,12 +97,7 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
     if new.top.user == 0 && !copy.settings.intake.root {
         return Err(io::Error::other("it belongs to root there. Set `root = true` for a container's volume"));
     }
-    let shared_unix_ms = if copy.record.version.is_some() { copy.record.shared_unix_ms } else { now };
-    // The endpoint may be on a new server, where the application has only set itself up.
-    let has_own_data =
-        copy.settings.is_first && copy.record.shared_unix_ms == 0 && !loss::vanishing(&old, new).is_empty();
-    if target.cause == Cause::Following && (has_own_data || loss::is_suspect(&old, new, shared_unix_ms, now))
-    {
+    if !target.cause.is_ordered() && holds(copy, &top, &old, &target)? {
         return Ok(Outcome::Held);
     }
     let quota_base = admit(copy, old.amount(), &target)?;
@@ -114,7 +124,7 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
             copy.staging = Some(staging);
             return Err(error);
         }
-        switch = Some(staging.seal(&top, plan, |path| scanner.key_of(path))?);
+        switch = Some(staging.seal(&top, plan, copy.scanner.as_mut().ok_or(io::ErrorKind::NotFound)?)?);
     }
     keep_history(copy, &top, &old, &target);
 
@@ -148,6 +158,38 @@ pub(super) fn confirm(copy: &mut LocalCopy) -> io::Result<()> {
     ))
 }
 
+/// Returns whether the snapshot is refused. An overdue one passes once all the files that it loses are kept.
+fn holds(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) -> io::Result<bool> {
+    let (Record { version, shared_unix_ms, switched_unix_ms, .. }, new) = (&copy.record, &target.manifest);
+    // The endpoint may be on a new server, where the application has only set itself up. But if a second server has written to the
+    // mirror, it is this one that is new.
+    let has_one_author = target.version.changes.keys().all(|node| *node == target.version.author);
+    if copy.settings.is_first
+        && *shared_unix_ms == 0
+        && has_one_author
+        && !loss::vanishing(old, new).is_empty()
+    {
+        return Ok(true);
+    }
+    let now = clock::unix_ms();
+    let is_suspect = loss::is_suspect(old, new, if version.is_some() { *shared_unix_ms } else { now }, now);
+    if !is_suspect || target.cause != Cause::Overdue {
+        return Ok(is_suspect);
+    }
+    let kept = Trash(deleted_directory(&copy.settings.home).join(switched_unix_ms.to_string()));
+    for (path, _) in loss::vanishing(old, new) {
+        let place = kept.0.join("files").join(disk::as_path(path.as_bytes()));
+        if !place.is_file() {
+            kept.keep_at(&place, disk::open_existing(top, path.as_bytes(), OFlags::RDONLY)?)?;
+            // The next round goes on here.
+            if Instant::now() >= target.end {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 /// Afterwards, `new` has only those excluded directories that are to be made.
 fn respect_local_paths(scanner: &Scanner, new: &mut Manifest) -> io::Result<()> {
     let is_here =
@@ -174,7 +216,7 @@ fn admit(copy: &LocalCopy, old: Amount, target: &Target<'_>) -> io::Result<(u64,
     let [old_bytes, new_bytes] =
         [old, target.manifest.amount()].map(|all| all.bytes + all.files * CHANGE_BYTES);
     let (today, (day, base_bytes)) = (clock::unix_ms() / DAY_MS, copy.record.quota_base);
-    if copy.usable_version().is_none() || target.cause != Cause::Following {
+    if copy.usable_version().is_none() || target.cause.is_ordered() {
         return Ok((today, new_bytes));
     }
     let base_bytes = if day == today && !copy.record.is_original { base_bytes } else { old_bytes };
@@ -262,7 +304,7 @@ fn set_aside(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) 
 fn keep_history(copy: &mut LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) {
     let Record { version, is_original, switched_unix_ms, shared_unix_ms, .. } = &copy.record;
     let is_drastic = target.cause == Cause::Restore
-        || (target.cause == Cause::Decision
+        || (target.cause != Cause::Following
             && loss::is_suspect(old, &target.manifest, *shared_unix_ms, clock::unix_ms()));
     let is_due = *is_original || is_drastic || copy.history.is_due();
     let mut kept = Ok(());

@@ -100,6 +100,7 @@ impl Replica {
             Some((paths, walk)) => (Some(paths), walk),
             None => (None, self.walk_all(tree, watcher)?),
         };
+        self.doubt_modes(&walk.of_other_users);
         let (doubtful, mut lost) = self.doubtful(paths.as_ref(), &walk.files, braking);
         let cost = paths.is_none().then(|| begun.elapsed());
         self.note_other_entries(tree, paths.as_ref(), &walk);
@@ -128,6 +129,18 @@ impl Replica {
         Ok(Scan { failure, cost, is_held: losses == Losses::Hold, link })
     }
 
+    /// The mode to send also depends on the directory, so it can change while the file's stamp stays.
+    fn doubt_modes(&self, files: &[(FilePath, u16)]) {
+        let index = &mut self.inner_mut().index;
+        for (path, mode) in files {
+            if let Some(known) = index.files.get_mut(path)
+                && known.entry.content.is_some_and(|content| mode & !content.mode != 0)
+            {
+                known.stamp = None;
+            }
+        }
+    }
+
     /// Takes note of the directories, and of what is not copied. `walk` has all at `paths`, or all there is.
     fn note_other_entries(&self, tree: &Tree, paths: Option<&Paths>, walk: &Walk) {
         let is_unseen =
@@ -136,7 +149,6 @@ impl Replica {
         let programs =
             walk.executable.iter().filter(|path| !self.receiver.rules.executable && is_program(tree, path));
         skipped.extend(programs.map(|path| (path.as_bytes().into(), Omission::ExecuteBit)));
-        skipped.extend(walk.of_other_users.iter().map(|path| (path.as_bytes().into(), Omission::Owner)));
         let inner = &mut *self.inner_mut();
         inner.skipped.retain(|path, _| is_unseen(path));
         inner.skipped.extend(skipped);

@@ -12,8 +12,10 @@ use stead_proto::features::files::spec::FilesKind;
 
 use super::{Bench, Column, median_and_longest, network, repeat};
 
-pub(super) const SMALL: Uploads = Uploads { name: "small", files: 50_000, file_bytes: 4_000, is_mirror: false };
-pub(super) const LARGE: Uploads = Uploads { name: "large", files: 100, file_bytes: 20_000_000, is_mirror: false };
+pub(super) const SMALL: Uploads =
+    Uploads { name: "small", files: 50_000, file_bytes: 4_000, is_mirror: false };
+pub(super) const LARGE: Uploads =
+    Uploads { name: "large", files: 100, file_bytes: 20_000_000, is_mirror: false };
 /// The limit, less room for the new ones.
 const MANY: Uploads = Uploads { name: "many", files: 199_900, file_bytes: 0, is_mirror: false };
 pub(super) const ROUND_TRIP_MS: u64 = 20;
@@ -31,7 +33,8 @@ pub(super) fn first_copy(bench: &mut Bench<'_>, uploads: Uploads) -> Result<()> 
     network::remove_first(&mut lab.mesh, ROUND_TRIP_MS)?;
     let recovered_at = Instant::now() + RECOVERY;
     uploads.make(&mut lab)?;
-    let (kind, kb) = (if uploads.is_mirror { "mirror" } else { "shared directory" }, uploads.file_bytes / 1_000);
+    let (kind, kb) =
+        (if uploads.is_mirror { "mirror" } else { "shared directory" }, uploads.file_bytes / 1_000);
     let row = format!("first copy of a {kind} with {} files of {kb} kB, at 20 ms", uploads.files);
     bench.set_rival(&row, || {
         lab.allow_ssh()?;

@@ -1,5 +1,6 @@
 //! Two servers with real directories, which call each other directly. rsync judges whether they are equal.
 
+mod backup;
 mod formats;
 mod hostile;
 mod oracle;
@@ -13,20 +14,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::FilePath;
-use stead_proto::features::files::spec::{Intake, Mirror, Owners};
+use stead_proto::features::files::spec::Intake;
 use stead_proto::id::NodeId;
 use stead_test_attribute::needs;
 
 use super::accounts::Accounts;
-use super::archive::{self, Marker};
 use super::copy::{LocalCopy, Settings};
 use super::fetch::{self, Listed};
 use super::manifest::{self, Manifest};
 use super::offer::Offer;
 use super::take::{self, Cause, Outcome, Target};
+use crate::base::attributes::ACCESS_LISTS;
 use crate::features::files::omissions::Omission;
 use crate::features::files::peer::Peer;
-use crate::features::files::tree::Tree;
 
 const TWENTY_FILES: &str = "mkdir up; for n in $(seq 20); do seq $n 999 > up/$n; done";
 
@@ -87,8 +87,8 @@ fn each_snapshot_is_of_one_instant_while_a_writer_moves_a_file_about() {
                 std::thread::sleep(Duration::from_millis(if step % 20 == 0 { 100 } else { 1 }));
             }
         });
-        let mut counts = Vec::new();
-        while counts.len() < 10 {
+        let (mut counts, end) = (Vec::new(), Instant::now() + Duration::from_secs(300));
+        while counts.len() < 10 && Instant::now() < end {
             let begun = Instant::now();
             if holder.copy.pass(&[], None).unwrap() {
                 holder.copy.conclude(begun).unwrap();
@@ -124,6 +124,34 @@ fn a_mass_deletion_is_held_and_can_be_restored_after_it_was_accepted() {
     assert_equal(&holder.path().with_file_name("before"), &standby.path());
 }
 
+#[needs(root, "rsync")]
+#[test]
+fn an_overdue_deletion_passes_once_its_files_are_kept() {
+    let [mut holder, mut standby] = servers(TWENTY_FILES);
+    holder.run("mv up ..; echo later > order");
+    holder.publish();
+    assert_eq!(standby.take(&holder, Cause::Overdue).unwrap(), Outcome::Ready);
+    assert_equal(&holder.path(), &standby.path());
+    assert_eq!(standby.run("cat ../agent/deleted/*/files/up/* | cksum"), holder.run("cat ../up/* | cksum"));
+}
+
+#[needs(root, "rsync")]
+#[test]
+fn a_pause_reads_only_the_end_of_a_log_and_a_change_before_that_voids_the_snapshot() {
+    let [mut holder, mut standby] = servers("head -c 3M /dev/urandom > log");
+    holder.run("echo first >> log");
+    holder.publish();
+    for (change, is_confirmed) in
+        [("true", true), ("echo changed | dd of=log bs=1M seek=1 conv=notrunc", false)]
+    {
+        holder.run(&format!("echo more >> log; {change}"));
+        assert!(holder.copy.pass(&[], Some(Instant::now() + Duration::from_secs(600))).unwrap());
+        assert_eq!(holder.copy.scanner().unwrap().check_skipped(), is_confirmed);
+        follow(&mut holder, &mut standby);
+        assert_equal(&holder.path(), &standby.path());
+    }
+}
+
 #[needs(root)]
 #[test]
 fn ordinary_work_is_not_held_but_a_link_in_place_of_a_directory_is() {
@@ -152,6 +180,18 @@ fn the_first_server_does_not_give_up_its_own_files_for_a_first_copy() {
     assert_eq!(first.take(&holder, Cause::Following).unwrap(), Outcome::Held);
     assert_eq!(first.take(&holder, Cause::Decision).unwrap(), Outcome::Ready);
     assert_eq!(first.run("cat db ../agent/trash/*/db"), "fresh\nyears");
+}
+
+#[needs(root)]
+#[test]
+fn a_replaced_first_server_gives_up_what_docker_has_put_into_its_volume() {
+    let [lost, mut holder] = servers("echo years > db");
+    holder.begin(&lost);
+    let mut first = Server::new(3);
+    first.copy.settings.is_first = true;
+    first.run("echo of the image > db");
+    follow(&mut holder, &mut first);
+    assert_eq!(first.run("cat db"), "years");
 }
 
 #[needs(root, "rsync")]
@@ -207,8 +247,8 @@ fn owners_and_acls_follow_by_name() {
     let [mut holder, mut standby] = servers("touch a b; chown 100:200 a; chown 101 b");
     rustix::fs::setxattr(
         holder.path().join("a"),
-        manifest::ACCESS_LISTS[0],
-        &oracle::access_list(100),
+        ACCESS_LISTS[0],
+        &access_list(100),
         rustix::fs::XattrFlags::empty(),
     )
     .unwrap();
@@ -225,48 +265,7 @@ fn owners_and_acls_follow_by_name() {
     take::confirm(&mut standby.copy).unwrap();
     assert_eq!(standby.run("stat -c %u:%g a b"), "300:400\n101:0");
     let copied = standby.copy.look().unwrap().manifest;
-    assert_eq!(copied.inode(b"a").unwrap().attributes[manifest::ACCESS_LISTS[0]], oracle::access_list(300));
-}
-
-#[needs(root, "rsync")]
-#[test]
-fn a_backup_has_all_metadata_and_fails_if_the_directory_changes_meanwhile() {
-    let [_, standby] = servers(
-        "mkdir -m 700 a empty; head -c 1M /dev/urandom > a/b; ln a/b c; ln -s x d; mkfifo e; chown -R 7:8 a",
-    );
-    let (home, flags) = (&standby.copy.settings.home, rustix::fs::XattrFlags::empty());
-    rustix::fs::setxattr(standby.path().join("c"), "user.type", b"text", flags).unwrap();
-    rustix::fs::setxattr(
-        standby.path().join("c"),
-        manifest::ACCESS_LISTS[0],
-        &oracle::access_list(4_321),
-        flags,
-    )
-    .unwrap();
-    let tree = Tree::open(&standby.path(), standby.copy.settings.intake).unwrap();
-    let mirror =
-        Mirror { endpoint: "www".parse().unwrap(), exclude: vec!["var/cache".into()], owners: Owners::Names };
-    assert!(archive::command(&tree, &mirror, home).is_err(), "nothing says that it is current");
-    Marker::open(home).unwrap().set_current(Some(Duration::ZERO)).unwrap();
-    let (mut command, _lock) = archive::command(&tree, &mirror, home).unwrap();
-    assert!(!Marker::open(home).unwrap().try_lock());
-
-    let output = command.as_std_mut().output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    fs::write(home.join("tar"), output.stdout).unwrap();
-    standby
-        .run("mkdir ../restored; tar --extract --acls --xattrs --directory ../restored --file ../agent/tar");
-    assert_equal(&standby.path(), &standby.path().with_file_name("restored"));
-
-    let mut running = command
-        .as_std_mut()
-        .stdout(std::process::Stdio::piped())
-        .stderr(std::process::Stdio::null())
-        .spawn()
-        .unwrap();
-    io::Read::read_exact(running.stdout.as_mut().unwrap(), &mut [0]).unwrap();
-    standby.run("touch empty/late");
-    assert!(!running.wait_with_output().unwrap().status.success());
+    assert_eq!(copied.inode(b"a").unwrap().attributes[ACCESS_LISTS[0]], access_list(300));
 }
 
 /// A holder on which `script` has run, and a standby with its first copy.
@@ -290,6 +289,13 @@ fn assert_equal(original: &Path, copy: &Path) {
     let output = rsync.args([original.join(""), copy.join("")]).output().unwrap();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && said.is_empty(), "{said}");
+}
+
+/// An ACL that lets this user read.
+fn access_list(user: u32) -> Vec<u8> {
+    let entries = [(1, u32::MAX), (2, user), (4, u32::MAX), (16, u32::MAX), (32, u32::MAX)];
+    let entries = entries.into_iter().flat_map(|(tag, id)| [[tag, 0, 4, 0], id.to_le_bytes()]);
+    [[2, 0, 0, 0]].into_iter().chain(entries).flatten().collect()
 }
 
 fn path(text: &str) -> FilePath {

@@ -12,9 +12,10 @@ use rustix::fs::{
 };
 use stead_test_attribute::needs;
 
-use super::{Cause, Outcome, Server, assert_equal, servers, take};
+use super::{Cause, Outcome, Server, access_list, assert_equal, backup, servers, take};
+use crate::base::attributes::ACCESS_LISTS;
 use crate::features::files::mirror::disk::as_path;
-use crate::features::files::mirror::manifest::{ACCESS_LISTS, BLOCK_BYTES};
+use crate::features::files::mirror::manifest::BLOCK_BYTES;
 
 const NAMES: [&[u8]; 6] = [b"a", b"b", b"a.b", b"-c d", b"\xe4\n", b".e"];
 const ROUNDS: usize = 8;
@@ -28,13 +29,6 @@ fn rsync_finds_no_difference_after_random_changes_moves_and_crashes() {
         println!("seed {seed}");
         play(&mut Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof()));
     }
-}
-
-/// An ACL that lets this user read.
-pub(super) fn access_list(user: u32) -> Vec<u8> {
-    let entries = [(1, u32::MAX), (2, user), (4, u32::MAX), (16, u32::MAX), (32, u32::MAX)];
-    let entries = entries.into_iter().flat_map(|(tag, id)| [[tag, 0, 4, 0], id.to_le_bytes()]);
-    [[2, 0, 0, 0]].into_iter().chain(entries).flatten().collect()
 }
 
 fn play(random: &mut Random) {
@@ -72,6 +66,10 @@ fn play(random: &mut Random) {
             std::mem::swap(&mut holder, &mut standby);
         }
     }
+    // No application could use a top directory that its owner cannot enter.
+    standby.run("chmod u+rwx .");
+    backup::back_up(&standby);
+    backup::prove(&standby).unwrap();
 }
 
 /// The standby finishes by itself. This snapshot has come from events alone.
