@@ -1,8 +1,8 @@
 //! Adds a server's containers to the plan.
 
 use super::compose::{Config, Container, Mount, Project, Service, is_plain_name};
-use super::images::{Kind, kind_of};
-use super::plan::{Fate, Job, Plan, Purpose};
+use super::images::{Kind, kind_of, lacks_host_name};
+use super::plan::{Fate, Job, Place, Plan, Purpose};
 use super::redis::{self, Saving};
 use super::survey::Survey;
 use std::net::Ipv4Addr;
@@ -53,6 +53,13 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, caches: &[String], routes: &
             container.name(),
             "it is in no Compose project",
         );
+    }
+    for file in survey.projects.iter().flat_map(Project::files) {
+        let around =
+            plan.places.iter().find(|place| place.fate.is_directory() && is_within(file, &place.path));
+        plan.obstacles.extend(around.map(|Place { path, user, .. }| {
+            format!("{user} can write to {path}, which has {file}. Root runs that file, so mount only the data, or mount it read-only.")
+        }));
     }
     for volume in &survey.unused {
         plan.leave(volume, "", "no container uses this volume");
@@ -126,15 +133,20 @@ impl Part<'_> {
                 }
                 Err(fate) => fate,
             },
-            Kind::Unsupported(why) => Fate::Uncovered(why.clone()),
+            Kind::Unsupported(why) if plan.mirrors.is_none() => Fate::Uncovered(why.clone()),
+            Kind::Unsupported(_) if mounts.iter().all(|(mount, _)| is_setting(mount)) => {
+                Fate::Uncovered("the Compose file names no volume for its data".into())
+            }
+            Kind::Unsupported(_) if lacks_host_name(self.service) => Fate::Uncovered(
+                "a new container would not find this data. Set `hostname:` to the one that it has now".into(),
+            ),
+            Kind::Unsupported(why) => {
+                plan.notes.push(format!("{name} follows as files, and not with every commit: {why}."));
+                self.add_volumes(plan, survey);
+                return false;
+            }
             Kind::Application => {
-                for (mount, path) in mounts.iter().filter(|(mount, _)| !is_setting(mount)) {
-                    match path {
-                        Ok(path) => plan.add_path(survey, path, name, Purpose::Data),
-                        Err(why) => plan.leave(&format!("{} in {name}", mount.target), name, *why),
-                    }
-                }
-                self.add_unnamed(plan, survey);
+                self.add_volumes(plan, survey);
                 return false;
             }
         };
@@ -145,6 +157,17 @@ impl Part<'_> {
             plan.add(survey.real(&path), name, fate.clone());
         }
         false
+    }
+
+    fn add_volumes(&self, plan: &mut Plan, survey: &Survey) {
+        let name = self.name;
+        for (mount, path) in self.mounts(survey).into_iter().filter(|(mount, _)| !is_setting(mount)) {
+            match path {
+                Ok(path) => plan.add_path(survey, &path, name, Purpose::Data),
+                Err(why) => plan.leave(&format!("{} in {name}", mount.target), name, why),
+            }
+        }
+        self.add_unnamed(plan, survey);
     }
 
     /// With the path of its data. The error is the fate of all its volumes.

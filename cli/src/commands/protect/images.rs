@@ -7,7 +7,7 @@ use stead_proto::features::database::bridge::Product;
 const POSTGRES: &str = "postgres postgis/postgis imresamu/postgis pgvector/pgvector ankane/pgvector timescale/timescaledb \
                         tensorchord/pgvecto-rs tensorchord/vchord-postgres pgautoupgrade/pgautoupgrade groonga/pgroonga";
 const REDIS: &str = "redis valkey redis-stack";
-/// Words in the names of images whose data no copy of files can follow.
+/// Words in the names of images of other stores.
 const OTHER_STORES: &str = "postgres postgresql postgis timescaledb spilo mariadb mysql percona mssql mongo mongodb ferretdb clickhouse \
     elasticsearch opensearch solr meilisearch typesense manticore vespa qdrant weaviate chroma milvus rabbitmq kafka redpanda zookeeper \
     nats pulsar cassandra scylla couchdb couchbase neo4j memgraph falkordb arangodb surrealdb rethinkdb cockroach influxdb questdb \
@@ -27,7 +27,7 @@ pub(super) enum Kind {
     Redis,
     /// It keeps nothing on a disk.
     Memcached,
-    /// Why stead cannot copy its data.
+    /// Why stead cannot take it over as a database. A mirror can still copy its files.
     Unsupported(String),
 }
 
@@ -71,10 +71,17 @@ pub(super) fn kind_of(service: &Service, container: Option<&Container>) -> Kind 
         "memcached" => Kind::Memcached,
         _ if is_named(REDIS) => Kind::Redis,
         _ if is_named(OTHER_STORES) || has_store => {
-            Kind::Unsupported(format!("stead cannot copy the store of {name}"))
+            Kind::Unsupported(format!("stead does not manage {name}"))
         }
         _ => Kind::Application,
     }
+}
+
+/// RabbitMQ keeps its data under its host name, and a new container gets a random one. It would start empty beside an exact copy.
+pub(super) fn lacks_host_name(service: &Service) -> bool {
+    let is_rabbitmq = service.volumes.iter().any(|mount| mount.target.starts_with("/var/lib/rabbitmq"));
+    let has_node_name = service.variable("RABBITMQ_NODENAME").is_some_and(|name| name.contains('@'));
+    is_rabbitmq && service.hostname.is_none() && !has_node_name
 }
 
 /// A `version` without a number, such as `latest`, counts as the newest.

@@ -53,6 +53,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 use stead_deploy::servers::{self, Host, Ssh, application};
 use stead_node::base::replace;
+use stead_proto::features::files::spec::Owners;
 use stead_proto::state::State;
 use steps::{Deployment, Server, Steps, name};
 use survey::Survey;
@@ -278,9 +279,16 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
 fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
     let routes =
         [survey.routes.clone(), standby.map(|standby| standby.routes.clone()).unwrap_or_default()].concat();
-    let mut plan = Plan::default();
-    containers::add(&mut plan, survey, caches, &routes);
-    native::add(&mut plan, survey, standby, caches);
+    let draft = |is_cold: bool| {
+        let mut plan = Plan { mirrors: is_cold.then_some(Owners::Numbers), ..Plan::default() };
+        containers::add(&mut plan, survey, caches, &routes);
+        plan.mirrors = (is_cold && !native::runs_on_standby(survey)).then_some(Owners::Names);
+        native::add(&mut plan, survey, standby, caches);
+        plan
+    };
+    // A project that has not been started yet has no jobs.
+    let will_have_jobs = survey.containers.is_empty() && !survey.projects.is_empty();
+    let mut plan = draft(will_have_jobs || draft(false).front().is_some());
     plan.add_certificates(survey);
     plan.finish();
     let unknown = caches

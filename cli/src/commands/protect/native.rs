@@ -67,6 +67,15 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
     add_scheduled(plan, survey);
 }
 
+/// Whether an application may run without being a job, as one in PHP does.
+pub(super) fn runs_on_standby(survey: &Survey) -> bool {
+    survey.units.iter().any(|unit| is_php(&unit.name) || unit.name == "apache2.service")
+}
+
+fn is_php(unit: &str) -> bool {
+    unit.starts_with("php") && unit.ends_with("-fpm.service")
+}
+
 fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
     let name = unit.name.as_str();
     let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
@@ -87,11 +96,15 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
         _ if is_cache => plan.add(name, stem, Fate::Cache),
         _ if begins_with_any(name, REDIS_UNITS) => add_redis(plan, survey, name, stem),
         _ if begins_with_any(name, STORE_UNITS) => {
-            return plan.leave(name, stem, "stead cannot copy this store");
+            return plan.leave(
+                name,
+                stem,
+                "stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md",
+            );
         }
         _ if WEB_SERVERS.contains(&name) => plan.web_server = Some(name.into()),
         // It does nothing without a visitor.
-        _ if name.starts_with("php") && stem.ends_with("-fpm") => {}
+        _ if is_php(name) => {}
         // The service of a timer runs when that says so.
         _ if survey.units.iter().any(|other| other.name != name && other.started == name) => {}
         _ => {

@@ -35,6 +35,8 @@ struct Place {
     /// `null` if it was not measured.
     bytes: Option<u64>,
     fate: Coverage,
+    /// Whether a `directory` becomes a mirror.
+    mirror: bool,
     /// Why it is `uncovered`.
     why: Option<String>,
 }
@@ -81,13 +83,14 @@ impl Shown {
                 Fate::Database(_) => (Coverage::Database, None),
                 Fate::Sqlite { .. } => (Coverage::Sqlite, None),
                 Fate::Redis { .. } => (Coverage::Redis, None),
-                Fate::Directory { .. } => (Coverage::Directory, None),
+                Fate::Directory { .. } | Fate::Mirror { .. } => (Coverage::Directory, None),
                 Fate::Release => (Coverage::Release, None),
                 Fate::Cache => (Coverage::Cache, None),
                 Fate::Uncovered(why) => (Coverage::Uncovered, Some(why.clone())),
             };
             let bytes = survey.places.get(&place.path).map(|facts| facts.kb.saturating_mul(1_024));
-            Place { path: place.path.clone(), used_by: place.user.clone(), bytes, fate, why }
+            let mirror = matches!(place.fate, Fate::Mirror { .. });
+            Place { path: place.path.clone(), used_by: place.user.clone(), bytes, fate, mirror, why }
         };
         let jobs = plan.jobs.iter().map(|job| match &job.target {
             JobTarget::Unit(name) | JobTarget::Container(name) => name.clone(),
@@ -105,9 +108,10 @@ impl Shown {
 
     pub(super) fn render(&self) -> String {
         let mut table = Table::new(["data", "used by", "size", "with stead"]);
-        for Place { path, used_by, bytes, fate, .. } in &self.places {
+        for Place { path, used_by, bytes, fate, mirror, .. } in &self.places {
             let how = match *fate {
                 Coverage::Database => "follows with every commit; backed up",
+                Coverage::Directory if *mirror => "a mirror follows within seconds; backed up",
                 Coverage::Sqlite | Coverage::Directory => "follows within seconds; backed up",
                 Coverage::Redis => "follows as it is saved; backed up",
                 Coverage::Release => "copied by `stead sync`",

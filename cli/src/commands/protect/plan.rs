@@ -8,14 +8,20 @@ use super::sharing;
 use super::survey::{Lineage, Survey};
 use std::collections::BTreeSet;
 use stead_proto::features::database::spec::{Engine, Installation};
+use stead_proto::features::files::spec::{Owners, overlaps_system};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX};
 use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
+/// Outside containers, Caddy runs on both servers, and each may renew a certificate.
+const OF_CADDY: &str = "/var/lib/caddy";
+
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) places: Vec<Place>,
+    /// How the next directories keep their owners, if they can be mirrors: only if their application is stopped on the standby.
+    pub(super) mirrors: Option<Owners>,
     /// What runs only on the holder.
     pub(super) jobs: Vec<Job>,
     /// The unit of the web server, if that is in no container. It runs on both servers.
@@ -50,6 +56,10 @@ pub(super) enum Fate {
     Database(Installation),
     Directory {
         is_of_root: bool,
+    },
+    Mirror {
+        is_of_root: bool,
+        owners: Owners,
     },
     Sqlite {
         is_of_root: bool,
@@ -126,7 +136,11 @@ impl Plan {
                 place.path != path && is_within(&place.path, path) && is_within(file, &place.path)
             })
         };
-        let store = survey.stores.iter().find(|file| is_within(file, path) && !is_taken(self, file));
+        let mirror =
+            self.mirrors.filter(|_| !is_release && !overlaps_system(path) && !is_within(path, OF_CADDY));
+        let needs_section =
+            |plan: &Self, file: &str| mirror.is_none() && is_within(file, path) && !is_taken(plan, file);
+        let store = survey.stores.iter().find(|file| needs_section(self, file));
         let fate = match (facts, store) {
             _ if !is_plain_path(path) => {
                 Fate::Uncovered("its path has other characters than letters, digits and - _ . @ +".into())
@@ -134,25 +148,26 @@ impl Plan {
             _ if survey.sqlite.contains_key(path) => {
                 Fate::Uncovered("it is a SQLite database that is mounted without its directory".into())
             }
+            (_, Some(file)) if is_release => Fate::Uncovered(format!(
+                "{file} belongs to a store, and lies among code or settings. Give the store a directory of its own"
+            )),
             (_, Some(file)) => Fate::Uncovered(format!("{file} belongs to a store that stead does not know")),
             (Some(facts), None) if facts.files > FILES_MAX => {
                 Fate::Uncovered(format!("it has more than {FILES_MAX} files"))
             }
             _ if is_release => Fate::Release,
-            (Some(facts), None) if facts.owner == 0 && facts.has_other_owners => Fate::Uncovered(
-                "it belongs to root and has files of other users, whose owner a copy would lose".into(),
-            ),
+            (Some(facts), None) if facts.owner == 0 && facts.has_other_owners && mirror.is_none() => {
+                Fate::Uncovered(
+                    "it belongs to root and has files of other users, whose owner a copy would lose".into(),
+                )
+            }
             (facts, None) => shared(survey, [path, path], facts.map(|facts| facts.owner), |is_of_root| {
-                Fate::Directory { is_of_root }
+                mirror.map_or(Fate::Directory { is_of_root }, |owners| Fate::Mirror { is_of_root, owners })
             }),
         };
         let is_covered = !matches!(fate, Fate::Uncovered(_));
-        let databases = Vec::from_iter(
-            survey
-                .sqlite
-                .iter()
-                .filter(|(file, _)| is_covered && is_within(file, path) && !is_taken(self, file)),
-        );
+        let databases =
+            Vec::from_iter(survey.sqlite.iter().filter(|(file, _)| is_covered && needs_section(self, file)));
         self.add(path, user, fate);
         for (file, owner) in databases {
             let directory = parent_of(file);
@@ -189,18 +204,15 @@ impl Plan {
                 self.places.iter().filter(|place| fate(&place.fate)).map(|place| place.path.clone()),
             )
         };
-        let (directories, releases) =
-            (outer(|fate| matches!(fate, Fate::Directory { .. })), outer(|fate| *fate == Fate::Release));
+        let (directories, releases) = (outer(Fate::is_directory), outer(|fate| *fate == Fate::Release));
+        let mirrors = outer(|fate| matches!(fate, Fate::Mirror { .. }));
         let is_below =
             |path: &str, all: &[String]| all.iter().any(|outer| outer != path && is_within(path, outer));
         self.places.retain(|place| match place.fate {
-            Fate::Directory { .. } => !is_below(&place.path, &directories),
+            Fate::Directory { .. } | Fate::Mirror { .. } => !is_below(&place.path, &directories),
+            Fate::Sqlite { .. } => !is_below(&place.path, &mirrors),
             Fate::Release => !is_below(&place.path, &directories) && !is_below(&place.path, &releases),
-            Fate::Database(_)
-            | Fate::Sqlite { .. }
-            | Fate::Redis { .. }
-            | Fate::Cache
-            | Fate::Uncovered(_) => true,
+            Fate::Database(_) | Fate::Redis { .. } | Fate::Cache | Fate::Uncovered(_) => true,
         });
         self.places.sort_by_key(|place| place.fate.order());
         let (mut engines, mut count) = (Vec::new(), 0);
@@ -223,9 +235,19 @@ impl Plan {
             }
         }
         self.places.sort_by_key(|place| place.fate.order());
+        if !mirrors.is_empty() {
+            self.notes.push("If a server is lost, so are the last seconds of each mirror: usually up to 10, and more during a backup or for a large, busy store. `stead status` says how many. For a snapshot, stead may pause the application for up to 250 ms.".into());
+        }
         if self.ports.is_empty() {
             self.obstacles.push("Nothing serves visitors on port 80 or 443. For other ports, write site.toml yourself: see docs/deploy.md.".into());
         }
+    }
+
+    /// The paths within a mirror that are copied in another way, or not at all.
+    pub(super) fn excluded_from(&self, mirror: &str) -> Vec<String> {
+        let others = self.places.iter().filter(|place| !matches!(place.fate, Fate::Uncovered(_)));
+        let start = format!("{mirror}/");
+        others.flat_map(Place::paths).filter_map(|path| Some(path.strip_prefix(&start)?.into())).collect()
     }
 
     /// The job that answers visitors, if the standby is cold.
@@ -234,17 +256,34 @@ impl Plan {
     }
 }
 
+impl Place {
+    /// A database gets a second directory beside its own.
+    pub(super) fn paths(&self) -> impl Iterator<Item = String> {
+        let beside = matches!(self.fate, Fate::Database(_)).then(|| format!("{}.stead", self.path));
+        [self.path.clone()].into_iter().chain(beside)
+    }
+}
+
 impl Fate {
+    pub(super) const fn is_directory(&self) -> bool {
+        matches!(self, Self::Directory { .. } | Self::Mirror { .. })
+    }
+
+    /// Whether it has a `[files.NAME]`.
+    pub(super) const fn is_files(&self) -> bool {
+        self.is_directory() || matches!(self, Self::Sqlite { .. } | Self::Redis { .. })
+    }
+
     /// Whether it has a section of its own, and a backup.
     pub(super) const fn is_backed_up(&self) -> bool {
-        matches!(self, Self::Database(_) | Self::Directory { .. } | Self::Sqlite { .. } | Self::Redis { .. })
+        self.is_files() || matches!(self, Self::Database(_))
     }
 
     const fn order(&self) -> u8 {
         match self {
             Self::Database(_) => 0,
             Self::Sqlite { .. } | Self::Redis { .. } => 1,
-            Self::Directory { .. } => 2,
+            Self::Directory { .. } | Self::Mirror { .. } => 2,
             Self::Release => 3,
             Self::Cache => 4,
             Self::Uncovered(_) => 5,
@@ -252,7 +291,12 @@ impl Fate {
     }
 }
 
-fn shared(survey: &Survey, [path, directory]: [&str; 2], owner: Option<u32>, fate: fn(bool) -> Fate) -> Fate {
+fn shared(
+    survey: &Survey,
+    [path, directory]: [&str; 2],
+    owner: Option<u32>,
+    fate: impl Fn(bool) -> Fate,
+) -> Fate {
     if let Some(why) = sharing::refusal(survey, path, directory, owner) {
         return Fate::Uncovered(why.into());
     }

@@ -12,6 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 
 pub(super) const AGAIN: &str = "Run the same command again to go on.";
+/// What holds a long wait up may need the operator.
+const EXPLAIN_EVERY: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(super) struct Runner {
@@ -101,10 +103,19 @@ pub(super) async fn wait(
     is_so: impl Fn(&Agreement<'_>) -> bool,
 ) -> Result<(), Failure> {
     let waiting = format!("waiting until {what}");
-    if until_within(session, within, &waiting, |mesh| mesh.state().is_some() && is_so(mesh)).await {
-        return Ok(());
+    let (mut rest, mut advice) = (within, String::new());
+    while !rest.is_zero() {
+        let is_done = |mesh: &Agreement<'_>| mesh.state().is_some() && is_so(mesh);
+        if until_within(session, rest.min(EXPLAIN_EVERY), &waiting, is_done).await {
+            return Ok(());
+        }
+        rest = rest.saturating_sub(EXPLAIN_EVERY);
+        let latest = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
+        if latest != advice && !latest.is_empty() && !rest.is_zero() {
+            crate::output::note(&format!("Still {waiting}. `stead status` says:\n- {latest}"));
+        }
+        advice = latest;
     }
-    let advice = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
     if advice.is_empty() {
         return Err(Failure::Failed(format!("gave up {waiting}: see `stead status --all`. {AGAIN}")));
     }

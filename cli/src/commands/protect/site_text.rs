@@ -1,8 +1,9 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
 use super::certbot::Served;
-use super::plan::{Fate, Plan};
+use super::plan::{Fate, Place, Plan};
 use crate::features::database::section::keys_of;
+use crate::features::files::section::word_for;
 use crate::site_file::toml_text::{Lines, key, list, quoted};
 use crate::stored_text::setup::PROTECTED_SITE;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,6 @@ use stead_proto::limits::NAME_BYTES_MAX;
 use stead_proto::site::values::is_within;
 use stead_proto::site::{Reload, dns};
 
-/// The first line, by which a later run knows the file.
 pub(super) const ENDPOINT: &str = "www";
 pub(super) const TOKEN_FILE: &str = "dns.token";
 /// The URL is a secret, and every server and operator can read the site.
@@ -206,10 +206,11 @@ impl Text {
                 );
                 ("database", self.name("data", &place.user))
             } else {
-                let is_directory = matches!(place.fate, Fate::Directory { .. });
+                let is_directory = place.fate.is_directory();
                 let is_of_root = matches!(
                     place.fate,
                     Fate::Directory { is_of_root: true }
+                        | Fate::Mirror { is_of_root: true, .. }
                         | Fate::Sqlite { is_of_root: true }
                         | Fate::Redis { is_of_root: true, .. }
                 );
@@ -217,6 +218,10 @@ impl Text {
                     let service = self.jobs.iter().find(|(target, _)| target == job);
                     keys.push(("redis", quoted(&place.path)));
                     keys.extend(service.map(|(_, name)| ("service", quoted(name))));
+                } else if let Fate::Mirror { owners, .. } = place.fate {
+                    let excluded = plan.excluded_from(&place.path);
+                    keys.extend([("mirror", quoted(&place.path)), ("owners", quoted(word_for(owners)))]);
+                    keys.extend((!excluded.is_empty()).then(|| ("exclude", list(&excluded))));
                 } else {
                     keys.push((if is_directory { "path" } else { "sqlite" }, quoted(&place.path)));
                 }
@@ -245,15 +250,8 @@ impl Text {
         };
         let is_inside = |path: &str| paths(true).any(|outer| is_within(path, &outer.path));
         // The release leaves out shared files by itself.
-        let own = paths(false).filter(|place| {
-            !matches!(place.fate, Fate::Directory { .. } | Fate::Sqlite { .. } | Fate::Redis { .. })
-                && is_inside(&place.path)
-        });
-        let ignore = own.flat_map(|place| {
-            [place.path.clone()]
-                .into_iter()
-                .chain(matches!(place.fate, Fate::Database(_)).then(|| format!("{}.stead", place.path)))
-        });
+        let own = paths(false).filter(|place| !place.fate.is_files() && is_inside(&place.path));
+        let ignore = own.flat_map(Place::paths);
         let lists = [
             ("paths", Vec::from_iter(paths(true).map(|place| place.path.clone()))),
             (

@@ -350,9 +350,7 @@ impl Steps<'_> {
     async fn copy_databases(&self, session: &Session, start: Start) -> Result<(), Failure> {
         let reached = start.reached;
         self.apply(session, Stage::Standby, reached).await?;
-        if reached < Stage::Whole
-            && self.site().files.values().any(|spec| self.site().redis_of(spec).is_some())
-        {
+        if reached < Stage::Whole && self.site().files.values().any(Stage::needs_jobs) {
             self.copy_files(session, start).await?;
         }
         self.drain(session, false).await?;

@@ -28,8 +28,7 @@ fn what_stead_cannot_copy_is_named() {
         why.clone()
     };
     let wrong = [
-        format!("store|{volume}/index.bolt"),
-        format!("place|{volume}|d|0|3|10|40|0"),
+        format!("store|{volume}/index.bolt\nplace|{volume}|d|33|0|10|40|1"),
         format!("place|{volume}|d|33|0|200001|40|0"),
         "layer|/shop-app-1|/app/public/photo.jpg".into(),
         format!("unused|{VOLUMES}/old/_data"),
@@ -40,17 +39,58 @@ fn what_stead_cannot_copy_is_named() {
         format!("container|{}", container("other", None, "mongo")),
     ];
     insta::assert_snapshot!(wrong.map(reason).join("\n"), @r"
-    /var/lib/docker/volumes/shop_uploads/_data/index.bolt belongs to a store that stead does not know
-    it belongs to root and has files of other users, whose owner a copy would lose
+    /var/lib/docker/volumes/shop_uploads/_data/index.bolt belongs to a store, and lies among code or settings. Give the store a directory of its own
     it has more than 200000 files
     it has written /app/public/photo.jpg outside its volumes. That is lost when `protect` makes the container anew
     no container uses this volume
     its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as `/usr/local/bin/stead if-holder -- sh -c '…'`, with the whole command inside the quotes. No &&, ;, | or > may stand outside
-    stead cannot copy this store
+    stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md
     stead has not found its data. If the site can lose its data, add --cache redis-server
     nothing that runs names it. If the site needs it, add it to [release] or [files]
     it is in no Compose project
     ");
+}
+
+#[test]
+fn one_mirror_covers_any_stores_and_owners_but_leaves_out_a_database_and_refuses_a_compose_file() {
+    let plan_with = |source: &str| {
+        let mut config = shop();
+        config["services"]["app"]["volumes"] =
+            json!([{ "type": "bind", "source": source, "target": "/data" }]);
+        config["services"]["db"]["volumes"] =
+            json!([{ "type": "bind", "source": "/srv/shop/data/db", "target": "/var/lib/postgresql/data" }]);
+        let lines =
+            format!("place|{source}|d|33|3|10|40|0\nstore|{source}/index.bolt\nsqlite|{source}/a.db|0");
+        planned(&config, &lines).1
+    };
+    let plan = plan_with("/srv/shop/data");
+    assert_eq!(plan.uncovered().count() + plan.obstacles.len(), 0, "{plan:?}");
+    let excluded = site_of(&plan).site.files.into_values().map(|spec| spec.mirror().unwrap().exclude.clone());
+    assert_eq!(Vec::from_iter(excluded), [["db", "db.stead"]]);
+    insta::assert_snapshot!(plan_with("/srv/shop").obstacles.concat(), @"app can write to /srv/shop, which has /srv/shop/compose.yaml. Root runs that file, so mount only the data, or mount it read-only.");
+}
+
+#[test]
+fn the_container_of_another_store_is_covered_if_a_new_one_would_find_its_data() {
+    let volume = |target| json!([{ "type": "bind", "source": "/srv/shop/store", "target": target }]);
+    for (service, uncovered) in [
+        (json!({ "image": "mongo:7", "volumes": volume("/data/db") }), 0),
+        (json!({ "image": "mongo:7" }), 1),
+        (json!({ "image": "rabbitmq", "volumes": volume("/var/lib/rabbitmq"), "hostname": "queue" }), 0),
+        (json!({ "image": "rabbitmq", "volumes": volume("/var/lib/rabbitmq") }), 1),
+    ] {
+        let mut config = shop();
+        config["services"]["store"] = service;
+        assert_eq!(planned(&config, "").1.uncovered().count(), uncovered, "{}", config["services"]["store"]);
+    }
+}
+
+#[test]
+fn what_php_writes_outside_containers_is_no_mirror() {
+    let php = "unit|php8.4-fpm.service|0|php8.4-fpm.service|php\nplace|/srv/uploads|d|33|0|2|8|0\nfound|/srv/uploads";
+    let site = site_of(&planned(&shop(), php).1).site;
+    let shared = site.files.values().filter(|spec| spec.mirror().is_none());
+    assert_eq!(Vec::from_iter(shared.map(|spec| &spec.path)), ["/srv/uploads"]);
 }
 
 #[test]
@@ -63,8 +103,8 @@ fn redis_follows_unless_it_is_a_cache_and_its_files_stay_out_of_the_release() {
     let interim = SiteFile::parse("interim", &Stage::Copies.text(&site)).unwrap().site;
     let plan = plan_for(&survey, None, &["redis".into()]);
     assert!(plan.uncovered().next().is_none() && plan.obstacles.is_empty());
-    for site in [interim, site_of(&plan).site] {
-        assert!(site.release.unwrap().ignore.contains("/srv/shop/redis") && site.files.len() == 1);
+    for (site, sections) in [(interim, 0), (site_of(&plan).site, 1)] {
+        assert!(site.release.unwrap().ignore.contains("/srv/shop/redis") && site.files.len() == sections);
     }
     insta::assert_snapshot!(plan_for(&survey, None, &["rediss".into()]).obstacles[0], @"--cache names rediss, which is no service of this server.");
     for facts in ["999|0|0|4|0", "999|1|1|4|0"] {
@@ -167,9 +207,9 @@ fn another_server_may_write_as_root_only_to_volumes_and_below_the_project() {
         plan.places.into_iter().find(|place| place.path == path).unwrap().fate
     };
     for path in ["/srv/shop/data", "/var/lib/docker/volumes/other/_data"] {
-        assert_eq!(fate_of(path, 0), Fate::Directory { is_of_root: true }, "{path}");
+        assert_eq!(fate_of(path, 0), Fate::Mirror { is_of_root: true, owners: Owners::Numbers }, "{path}");
     }
-    assert_eq!(fate_of("/srv/other", 33), Fate::Directory { is_of_root: false });
+    assert_eq!(fate_of("/srv/other", 33), Fate::Mirror { is_of_root: false, owners: Owners::Numbers });
     assert!(matches!(fate_of("/srv/other", 0), Fate::Uncovered(_)));
     for path in ["/root/bin", "/var/backups", "/var/lib/docker/overlay2/a/diff", "/srv/git/.ssh"] {
         assert!([0, 33].iter().all(|owner| matches!(fate_of(path, *owner), Fate::Uncovered(_))), "{path}");

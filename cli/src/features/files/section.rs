@@ -112,6 +112,13 @@ fn megabytes(text: &str) -> Option<u32> {
     [('M', 1), ('G', 1_000), ('T', 1_000_000)].into_iter().find_map(in_unit).filter(|mb| *mb > 0)
 }
 
+pub(crate) const fn word_for(owners: Owners) -> &'static str {
+    match owners {
+        Owners::Names => "names",
+        Owners::Numbers => "numbers",
+    }
+}
+
 pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
     let mut lines = Lines::under(&format!("[files.{}]", key(name)));
     lines.set("on", names(spec.on.iter()));
@@ -123,7 +130,7 @@ pub(crate) fn write(name: &Name, spec: &FilesSpec) -> String {
         FilesKind::Mirror(Mirror { endpoint, exclude, owners }) => {
             lines.set("endpoint", quoted(endpoint.as_str()));
             lines.set("exclude", list(exclude));
-            lines.set("owners", quoted(if *owners == Owners::Names { "names" } else { "numbers" }));
+            lines.set("owners", quoted(word_for(*owners)));
         }
     }
     if !spec.acknowledged.is_empty() {

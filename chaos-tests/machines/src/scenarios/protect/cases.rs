@@ -19,7 +19,7 @@ const EMPTY_FOR_BLOG: Image = Image::offering(
 
 const EMPTY_WITHOUT_NGINX: Image = Image::offering(
     "empty-without-nginx",
-    "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki caddy postgresql python3-django python3-psycopg2 gunicorn valkey-server certbot",
+    "apache2 libapache2-mod-php php-mysql mariadb-server mediawiki caddy postgresql python3-django python3-psycopg2 gunicorn valkey-server certbot sqlite3",
 );
 
 /// It is never booted. Container images are packed from its files.

@@ -5,7 +5,7 @@
 
 use crate::site_file::write;
 use crate::stored_text::setup::{PROTECT_SITE, PROTECTED_SITE, is_choosing_holders, is_interim};
-use stead_proto::features::files::spec::FilesKind;
+use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::PagesSpec;
 use stead_proto::site::Site;
@@ -66,6 +66,11 @@ impl Stage {
         format!("{}{}", self.header(), write(&self.site(whole)))
     }
 
+    /// Whether these files are in no stage before [`Self::Standby`].
+    pub(crate) const fn needs_jobs(files: &FilesSpec) -> bool {
+        matches!(files.kind, FilesKind::Redis { .. } | FilesKind::Mirror(_))
+    }
+
     /// A mesh stores these words, so they never change.
     fn header(self) -> String {
         let word = match self {
@@ -91,10 +96,7 @@ impl Stage {
         site.backups.clear();
         // The standby has no web server yet, and no container is a job.
         site.certificates.values_mut().for_each(|certificate| certificate.reload = None);
-        for (_, of_job) in site
-            .files
-            .extract_if(.., |_, spec| matches!(spec.kind, FilesKind::Redis { .. } | FilesKind::Mirror(_)))
-        {
+        for (_, of_job) in site.files.extract_if(.., |_, spec| Self::needs_jobs(spec)) {
             site.release.iter_mut().for_each(|release| _ = release.ignore.insert(of_job.path.clone()));
         }
         site.pages = site
