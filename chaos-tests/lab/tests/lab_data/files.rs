@@ -124,6 +124,45 @@ fn cut_power_and_fill_disks_of_a_mirror() -> anyhow::Result<()> {
     lab.end()
 }
 
+#[needs(root, "pg_lsclusters")]
+#[test]
+fn the_third_server_of_a_mirror_follows_the_next_holder() {
+    let result = lose_the_holder_of_three();
+    assert!(result.is_ok(), "{result:?}");
+}
+
+fn lose_the_holder_of_three() -> anyhow::Result<()> {
+    let mut lab = DatabaseLab::begin(PROGRAM.as_ref(), Engine::Postgres, Disks::Shared)?;
+    let uploads = Uploads { name: "uploads", files: 5, file_bytes: 100, is_mirror: true };
+    let (path, on): (_, Vec<Name>) = (uploads.path(), vec!["a".parse()?, "b".parse()?, "c".parse()?]);
+    uploads.make(&mut lab)?;
+    uploads.share(&mut lab)?;
+    lab.server(2)?.shell(&format!("mkdir {path}"))?;
+    lab.until("the site names c", |lab| {
+        lab.mesh
+            .change_site(|site| site.files.values_mut().for_each(|spec| spec.on.clone_from(&on)))
+            .map(Some)
+    })?;
+    let write_on = |lab: &mut DatabaseLab, holder: usize| {
+        let name = format!("{path}/of-{holder}");
+        lab.until("the others have the holder's file", |lab| {
+            lab.server(holder)?.shell(&format!("touch {name}"))?;
+            (1..3).try_for_each(|other| lab.server(other)?.shell(&format!("ls {name}")).map(drop)).map(Some)
+        })
+    };
+    write_on(&mut lab, 0)?;
+
+    lab.order(&Act::Drain { node: lab.mesh.player(1)?.id, drained: false })?;
+    lab.server(0)?.kill()?;
+
+    write_on(&mut lab, 1)?;
+    assert_eq!(
+        lab.server(2)?.shell(&format!("cd {path}; echo * 1/*"))?,
+        "1 of-0 of-1 1/aa 1/ab 1/ac 1/ad 1/ae"
+    );
+    lab.end()
+}
+
 #[needs(root, "pg_lsclusters", "restic", "sqlite3")]
 #[test]
 fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {

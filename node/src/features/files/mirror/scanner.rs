@@ -167,7 +167,7 @@ impl Scanner {
         Ok(was_still && (pass.paused_until.is_some() || self.check_skipped()))
     }
 
-    /// Returns whether all that the passes have not read of growing files is as it was.
+    /// Returns whether all that the passes have skipped of large files is as it was.
     pub(super) fn check_skipped(&mut self) -> bool {
         let changed = self.contents.check();
         for key in &changed {
@@ -368,9 +368,8 @@ impl Scanner {
                 && !self.mapped.contains(path)
         };
         let new: Vec<_> = found.iter().filter(is_new).collect();
-        let blocks = |file, found: &Metadata| {
-            Contents::default().read((key_of(found), file), found.len(), &Inode::default(), spool)
-        };
+        let blocks =
+            |file, found: &Metadata| Contents::default().read(file, found, None, &Inode::default(), spool);
         let read = parallel::map(&new, |(path, listed)| {
             let file = disk::open(top, path.as_bytes(), OFlags::RDONLY).ok()??;
             Known::of_file(path, file, blocks).filter(|(_, known)| known.stamp == Some(Stamp::of(listed)))
@@ -397,6 +396,7 @@ impl Scanner {
             return Ok(None);
         }
         let is_reliable = Stamp::of(&found).is_settled(clock::unix_ms()) && !self.mapped.contains(path);
+        let stamp = is_reliable.then(|| Stamp::of(&found));
         let Some(Described { mut inode, is_privileged }) = disk::describe(&file, &found)? else {
             self.skipped.insert(path.clone(), Omission::Device);
             return Ok(None);
@@ -405,13 +405,12 @@ impl Scanner {
         if inode.kind == Kind::File {
             let none = Inode::default();
             let old = old.as_deref().unwrap_or(&none);
-            inode.blocks = self.contents.read((key_of(&found), file), inode.bytes, old, pass.spool)?;
+            inode.blocks = self.contents.read(file, &found, stamp, old, pass.spool)?;
         }
         let inode = old.filter(|old| **old == inode).unwrap_or_else(|| {
             self.note_change(path.clone());
             inode.into()
         });
-        let stamp = is_reliable.then(|| Stamp::of(&found));
         self.inodes.insert(
             key_of(&found),
             Known {
