@@ -42,7 +42,7 @@ const HAS_CONTRIBUTION: &str =
 const LOG_PAUSES: &str = r"mkdir /etc/systemd/system/stead.service.d; cd $_
 printf '[Service]\nEnvironment=STEAD_LOG=info,openraft=off,stead_node::features::files::mirror::capture=debug' > log.conf";
 const PAUSES_US: &str =
-    r"journalctl --boot --unit stead --output verbose | grep -ioP 'took_us=\K[0-9]+' || true";
+    r"journalctl --boot --unit stead --output cat | grep -oP 'paused the jobs.*took_us=\K[0-9]+' || true";
 const LOG: &str = "cat /var/lib/forge/written";
 
 /// With `STEAD_TEST_LONG`, twenty moves and twenty power cuts. Then a backup.

@@ -54,16 +54,20 @@ impl Writers {
     pub(crate) async fn stop(&self) -> io::Result<()> {
         self.forbid()?;
         let stop = async {
-            while self.place.marker().exists() || self.place.is_in_use() || self.are_running().await? {
+            while self.place.marker().exists()
+                || self.place.is_in_use()
+                || self.are_running().await.unwrap_or(true)
+            {
                 // Without a permit, the guard or the agent stops them, in their own time.
                 if self.have_permit() && !self.place.marker().exists() {
                     self.place.programs().stop().await;
                 }
                 sleep(LOOK_EVERY).await;
             }
-            Ok(())
         };
-        timeout(STOP_WITHIN, stop).await.map_err(|_| io::Error::other("a job still runs here"))?
+        timeout(STOP_WITHIN, stop)
+            .await
+            .map_err(|_| io::Error::other("a job still runs here, or systemd or Docker does not answer"))
     }
 
     pub(crate) fn processes(&self) -> Vec<u32> {

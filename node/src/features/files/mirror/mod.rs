@@ -29,15 +29,16 @@ mod take;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use stead_proto::features::files::handover::{Obstacle, Round, Sending};
 use stead_proto::features::files::mirror::{Facts, HELD_FOR, Role, Step};
 use stead_proto::features::files::spec::{Mirror, Owners};
-use stead_proto::id::NodeId;
+use stead_proto::id::{Name, NodeId};
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
@@ -86,6 +87,8 @@ struct Mirroring<'a> {
     accounts: Accounts,
     /// Whether the jobs of a starting holder run already, as of this round.
     are_jobs_running: bool,
+    /// Of each job. They count while systemd or Docker does not answer.
+    definition_files: BTreeMap<Name, Vec<PathBuf>>,
     brake: Brake,
     role: Role,
     role_since: Instant,
@@ -168,6 +171,7 @@ impl<'a> Mirroring<'a> {
             inspection: Inspection::new(&job.spec, home),
             accounts: Accounts::default(),
             are_jobs_running: false,
+            definition_files: BTreeMap::new(),
             brake: Brake::load(home),
             role: Role::Standby,
             role_since: now,
@@ -387,8 +391,11 @@ impl<'a> Mirroring<'a> {
             return Ok(());
         }
         let mut files = Vec::new();
-        for (_, target) in self.job.context.state().site.jobs_of(&self.spec.endpoint) {
-            files.extend(self.runtime.block_on(jobs::definition_files(target))?);
+        for (name, target) in self.job.context.state().site.jobs_of(&self.spec.endpoint) {
+            let asked = self.runtime.block_on(jobs::definition_files(target));
+            let of_job = asked.or_else(|error| self.definition_files.remove(name).ok_or(error))?;
+            files.extend(of_job.clone());
+            self.definition_files.insert(name.clone(), of_job);
         }
         if let Some(path) = root_inputs::first(&self.copy.settings, files, &root_inputs::SYSTEM_DIRECTORIES) {
             return Err(io::Error::other(format!("root takes orders from {path:?}. Add it to `exclude`")));

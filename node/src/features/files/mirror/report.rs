@@ -23,7 +23,7 @@ impl Mirroring<'_> {
         let error = error.filter(|error| error.kind() != io::ErrorKind::TimedOut);
         let has_copy = (is_original || copy.is_whole()) && (error.is_none() || !self.is_stale());
         let amount = copy.present.as_ref().filter(|_| has_copy).map(|present| present.amount);
-        let is_held = self.role == Role::Writer && self.peers.states.values().any(|state| state.refuses);
+        let is_held = self.is_held();
         let behind = self.peers.behind().filter(|_| has_copy && error.is_none());
         let behind_ms = behind.map(|behind| behind.as_millis().try_into().unwrap_or(u32::MAX));
         let heard = self.peers.heard_at.iter().filter(|(_, at)| at.is_some());
@@ -60,6 +60,11 @@ impl Mirroring<'_> {
             answer: self.brake.now.answer,
             ..omissions::seen(&self.job.spec.acknowledged, of_original.chain(links).chain(without_account))
         }
+    }
+
+    /// Whether a standby refuses this server's snapshot.
+    pub(super) fn is_held(&self) -> bool {
+        self.role == Role::Writer && self.peers.states.values().any(|state| state.refuses)
     }
 
     fn is_stale(&self) -> bool {

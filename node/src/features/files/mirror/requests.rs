@@ -22,6 +22,7 @@ impl Mirroring<'_> {
         let has_refused = self.following.outcome == Some(Outcome::Held);
         let can_prepare = self.role == Role::Standby && (has_refused || !self.copy.record.is_original);
         let answer = match request.order {
+            FilesOrder::Accept(node) if node == self.job.context.me && self.is_held() => None,
             FilesOrder::Accept(_) | FilesOrder::Undo(_) => Some(FilesAnswer::Done),
             _ if self.ordered().is_some() => None,
             _ if !can_prepare => {
