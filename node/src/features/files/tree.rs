@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use ring::digest::{Context, SHA256};
 use rustix::fs::{
     Advice, AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fadvise, fgetxattr, fsetxattr, linkat, mkdirat,
     openat, renameat, renameat_with, unlinkat,
 };
 use rustix::io::Errno;
-use sha2::{Digest as _, Sha256};
 use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
@@ -515,7 +515,7 @@ impl Partial {
         content: &Content,
         mut read: impl FnMut(u64) -> io::Result<Vec<u8>>,
     ) -> io::Result<bool> {
-        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        let (mut hash, mut bytes) = (Context::new(&SHA256), 0);
         ensure_room(&self.file, content.bytes)?;
         while bytes < content.bytes {
             let mut chunk = read(bytes)?;
@@ -538,7 +538,7 @@ impl Partial {
             }
         }
         self.describe(content.mode, content.modified_unix_ms)?;
-        Ok(hash.finalize() == content.hash)
+        Ok(hash.finish().as_ref() == content.hash)
     }
 
     fn describe(&self, mode: u16, modified_unix_ms: u64) -> io::Result<()> {

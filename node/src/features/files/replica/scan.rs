@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 use stead_proto::features::files::brake::{Losses, is_lasting};
 use stead_proto::features::files::{Content, Entry, FilePath};
 use stead_proto::limits::FILES_MAX;
@@ -360,7 +360,7 @@ impl Replica {
             return Ok(Found::Database);
         }
         // A file that changes meanwhile has another stamp at the next scan, and no peer gets this content.
-        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        let (mut hash, mut bytes) = (Context::new(&SHA256), 0);
         while bytes < found.len()
             && let chunk = read_chunk(&file, bytes, CHUNK_BYTES)?
             && !chunk.is_empty()
@@ -370,7 +370,8 @@ impl Replica {
         }
         let modified_unix_ms = modified_unix_ms(&found);
         let mode = tree.mode_to_send(&found);
-        Ok(Found::File(Content { hash: hash.finalize().into(), bytes, mode, modified_unix_ms }, stamp))
+        let hash = hash.finish().as_ref().try_into().map_err(io::Error::other)?;
+        Ok(Found::File(Content { hash, bytes, mode, modified_unix_ms }, stamp))
     }
 }
 
