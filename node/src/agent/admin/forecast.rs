@@ -29,7 +29,11 @@ pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Resu
     let paths = disks::paths(&data_dir, &state, me).await;
     blocking(move || {
         let own = state.site.files.iter().filter(|(name, _)| state.files_servers(name).contains(&me));
-        let mirrors: Vec<_> = own.map(|(_, spec)| spec).filter(|spec| spec.mirror().is_some()).collect();
+        let mirrors: Vec<_> = own
+            .filter_map(|(_, spec)| {
+                Some(stores::Mirrored { path: Path::new(&spec.path), exclude: &spec.mirror()?.exclude })
+            })
+            .collect();
         Ok(Forecast {
             disks: disks::forecast(&data_dir, paths),
             secrets: secret_files(&state, me),

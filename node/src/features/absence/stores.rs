@@ -9,7 +9,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use stead_proto::features::absence::stores::Store;
-use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::roster::bounded_text;
 
 const STORES_MAX: usize = 64;
@@ -38,8 +37,14 @@ const SYSTEM_PATHS: [&str; 12] = [
 const DATABASE_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 
+/// A mirror of this server.
+pub(crate) struct Mirrored<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) exclude: &'a [String],
+}
+
 /// Blocks while it reads every process's descriptors. `root` is `/`, except in tests. What one of the `mirrors` copies is left out.
-pub(crate) fn find(root: &Path, mirrors: &[&FilesSpec]) -> Vec<Store> {
+pub(crate) fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
     let mut stores = BTreeSet::new();
     for process in entries(&root.join("proc")) {
         let Ok(group) = fs::read_to_string(process.join("cgroup")) else { continue };
@@ -94,7 +99,7 @@ fn server(process: &Path, unit: Option<&str>) -> Option<Store> {
 }
 
 /// A database server works in the directory of its data, or has a file open there.
-fn has_mirrored_database(process: &Path, mirrors: &[&FilesSpec]) -> bool {
+fn has_mirrored_database(process: &Path, mirrors: &[Mirrored<'_>]) -> bool {
     let open = entries(&process.join("fd")).take(DESCRIPTORS_MAX).flat_map(fs::read_link);
     let directories = open.map(|file| file.with_file_name("")).chain(fs::read_link(process.join("cwd")));
     let mut seen_from_here =
@@ -107,16 +112,16 @@ fn has_database(directory: &Path) -> bool {
 }
 
 /// It goes by inodes, because a container has other paths, and may have mounted something else within the mirror.
-fn is_mirrored(path: &Path, mirrors: &[&FilesSpec]) -> bool {
+fn is_mirrored(path: &Path, mirrors: &[Mirrored<'_>]) -> bool {
     let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
-    let copies = |spec: &FilesSpec, inner: &Path| {
-        let on_server = Path::new(&spec.path).join(inner);
-        spec.mirror().is_some_and(|mirror| !mirror.exclude.iter().any(|excluded| inner.starts_with(excluded)))
+    let copies = |mirror: &Mirrored<'_>, inner: &Path| {
+        let on_server = mirror.path.join(inner);
+        !mirror.exclude.iter().any(|excluded| inner.starts_with(excluded))
             && on_server.canonicalize().is_ok_and(|real| real == on_server)
             && inode(&on_server) == inode(path)
     };
     let mut endings = path.ancestors().flat_map(|above| path.strip_prefix(above));
-    endings.any(|inner| mirrors.iter().any(|spec| copies(spec, inner)))
+    endings.any(|inner| mirrors.iter().any(|mirror| copies(mirror, inner)))
 }
 
 fn sqlite(descriptor: &Path) -> Option<PathBuf> {
@@ -142,8 +147,6 @@ fn volume(data: &Path) -> Option<Store> {
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use stead_proto::features::files::spec::{FilesKind, Intake, Mirror, Owners};
-
     use super::*;
 
     #[test]
@@ -157,20 +160,8 @@ mod tests {
         for (path, excluded, is_covered) in
             [("volume", "log", true), ("volume", "db", false), ("other", "log", false)]
         {
-            let mirror = Mirror {
-                endpoint: "www".parse().unwrap(),
-                exclude: vec![excluded.into()],
-                owners: Owners::Numbers,
-            };
-            let spec = FilesSpec {
-                on: Vec::new(),
-                path: at(path).display().to_string(),
-                every_ms: 1_000,
-                kind: FilesKind::Mirror(mirror),
-                intake: Intake::default(),
-                acknowledged: Vec::new(),
-            };
-            assert_eq!(has_mirrored_database(&at("1"), &[&spec]), is_covered, "{path} without {excluded}");
+            let mirror = Mirrored { path: &at(path), exclude: &[excluded.into()] };
+            assert_eq!(has_mirrored_database(&at("1"), &[mirror]), is_covered, "{path} without {excluded}");
         }
     }
 

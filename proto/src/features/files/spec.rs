@@ -129,6 +129,11 @@ impl FilesSpec {
         if let FilesKind::Mirror(mirror) = &self.kind { Some(mirror) } else { None }
     }
 
+    #[must_use]
+    pub const fn has_numbered_owners(&self) -> bool {
+        matches!(self.mirror(), Some(Mirror { owners: Owners::Numbers, .. }))
+    }
+
     /// Whether a section for this path would copy the same files again.
     fn covers(&self, inner: &Self) -> bool {
         let Some(rest) = inner.path.strip_prefix(&self.path).filter(|_| is_plain_path(&self.path)) else {

@@ -4,7 +4,6 @@
 //! configuration file or certificate.
 
 use super::spec::ReleaseSpec;
-use crate::features::files::spec::Owners;
 use crate::site::Site;
 use crate::site::values::is_within;
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
@@ -25,6 +24,13 @@ pub struct Scope {
     ignored: BTreeSet<String>,
 }
 
+impl Site {
+    #[must_use]
+    pub fn is_in_release(&self, path: &[u8]) -> bool {
+        Scope::of(self).is_some_and(|scope| scope.has(path))
+    }
+}
+
 impl Scope {
     /// `None` if the site has no release.
     #[must_use]
@@ -42,7 +48,7 @@ impl Scope {
         for files in site.files.values() {
             let (is_sqlite, directory) = (files.is_sqlite(), files.directory());
             data_directories.extend((!directory.is_empty()).then(|| directory.into()));
-            if files.mirror().is_some_and(|mirror| mirror.owners == Owners::Numbers) {
+            if files.has_numbered_owners() {
                 numbered.insert(directory.into());
             }
             ignored.insert(format!("{}{}", files.path, if is_sqlite { "*" } else { "" }));

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::spec::{FilesSpec, overlaps_system};
-use stead_proto::features::release::scope::Scope;
 use stead_proto::site::Site;
 
 use super::copy::LocalCopy;
@@ -49,12 +48,11 @@ impl<'a> Inspection<'a> {
 
     /// The links whose targets are in no section of the site.
     pub(super) fn uncovered_links(&self, site: &Site) -> Vec<&FilePath> {
-        let release = if self.links.is_empty() { None } else { Scope::of(site) };
         let is_covered = |target: &Path| {
             let mut known = site.files.values().map(|spec| spec.path.as_str()).chain(OF_SERVER);
             known.any(|path| target.starts_with(path))
                 || overlaps_system(&target.to_string_lossy())
-                || release.as_ref().is_some_and(|release| release.has(target.as_os_str().as_bytes()))
+                || site.is_in_release(target.as_os_str().as_bytes())
         };
         self.links.iter().filter(|(_, target)| !is_covered(target)).map(|(link, _)| link).collect()
     }
