@@ -418,7 +418,7 @@ impl Scanner {
                 stamp,
                 path: path.clone(),
                 is_privileged,
-                has_hard_links: found.is_file() && found.nlink() > 1,
+                has_hard_links: !found.is_dir() && found.nlink() > 1,
             },
         );
         Ok(Some(key_of(&found)))

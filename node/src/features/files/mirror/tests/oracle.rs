@@ -19,13 +19,17 @@ use crate::features::files::mirror::manifest::BLOCK_BYTES;
 
 const NAMES: [&[u8]; 6] = [b"a", b"b", b"a.b", b"-c d", b"\xe4\n", b".e"];
 const ROUNDS: usize = 8;
+/// A pipe with two names, and a symbolic link that is changed by a name which is then removed.
+const HARD_SEEDS: [u32; 2] = [15, 641];
 
 struct Random(blake3::OutputReader);
 
 #[needs(root, "rsync")]
 #[test]
 fn rsync_finds_no_difference_after_random_changes_moves_and_crashes() {
-    for seed in 0..if stead_test_needs::is_long_run() { 1_000_u32 } else { 5 } {
+    let seeds: u32 = if stead_test_needs::is_long_run() { 1_000 } else { 5 };
+    // A long run begins with those that CI does not play.
+    for seed in HARD_SEEDS.into_iter().chain((0..seeds).rev()) {
         println!("seed {seed}");
         play(&mut Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof()));
     }
