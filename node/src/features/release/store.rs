@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `salt` | that of this server's listings |
 //! | `blobs/DIGEST` | listings, files and images: those of the approved release, and of a sync under way |
+//! | `saved-images` | the blob that this server has made of each image, by name and ID |
 //! | `installation`, `journal` | exist while a release is installed and tested |
 //! | `staging/replaced` | what the last sync has replaced, under its whole path |
 //!
 //! **Invariant.** Bytes get the name of a blob only if they have its digest, whoever has sent them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -17,6 +18,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use ring::digest::{Context, SHA256};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
@@ -30,6 +32,7 @@ use crate::base::text::hex;
 use crate::base::{disk, no_follow, replace};
 
 const SALT: &str = "salt";
+const SAVED_IMAGES: &str = "saved-images";
 const BUFFER_BYTES: usize = 64 * 1024;
 /// A small file takes a whole block.
 pub(super) const BLOCK_BYTES: u64 = 4_096;
@@ -127,15 +130,24 @@ impl Store {
         if !lacking.is_empty() {
             return Err(Error::Changed);
         }
+        let earlier: BTreeMap<(String, String), Blob> =
+            self.read(SAVED_IMAGES).ok().flatten().unwrap_or_default();
+        let mut saved = BTreeMap::new();
         for (name, image) in &mut own.images {
-            let (partial, (_, bytes)) =
-                (self.blobs().join("partial"), system::find_image(name).await?.ok_or(Error::Changed)?);
-            self.ensure_room(bytes)?;
-            system::save_image(name, &partial).await?;
-            let keep = |blob: Blob| fs::rename(&partial, self.path_of(&blob.digest)).map(|()| blob);
-            let kept = File::open(&partial).and_then(|file| copy_and_hash(file, io::sink())).and_then(keep);
-            image.archive = Some(kept.map_err(Error::at(&partial))?);
+            let (id, bytes) = system::find_image(name).await?.ok_or(Error::Changed)?;
+            let key = (name.clone(), id);
+            // A damaged one would fail each sync.
+            let archive = match earlier.get(&key).filter(|blob| self.copy_out(**blob, io::sink()).is_ok()) {
+                Some(blob) => *blob,
+                None => self.add_image(name, bytes).await?,
+            };
+            if system::find_image(name).await?.is_none_or(|(id, _)| id != key.1) {
+                return Err(Error::Changed);
+            }
+            image.archive = Some(archive);
+            saved.insert(key, archive);
         }
+        self.write(SAVED_IMAGES, &saved)?;
         let bytes = codec::encode(&own, LISTING_BYTES_MAX)?;
         let listing = blob_of(&bytes);
         self.add(listing, bytes.as_slice())?;
@@ -170,6 +182,15 @@ impl Store {
         }
     }
 
+    async fn add_image(&self, name: &str, bytes: u64) -> Result<Blob, Error> {
+        let partial = self.blobs().join("partial");
+        self.ensure_room(bytes)?;
+        system::save_image(name, &partial).await?;
+        let keep = |blob: Blob| fs::rename(&partial, self.path_of(&blob.digest)).map(|()| blob);
+        let kept = File::open(&partial).and_then(|file| copy_and_hash(file, io::sink())).and_then(keep);
+        kept.map_err(Error::at(&partial))
+    }
+
     fn ensure_room(&self, bytes: u64) -> Result<(), Error> {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(self.blobs());
         made.and_then(|()| disk::ensure_room(&File::open(self.blobs())?, bytes))
@@ -186,11 +207,11 @@ pub(super) fn blob_of(bytes: &[u8]) -> Blob {
 }
 
 pub(super) fn copy_and_hash(mut from: impl Read, mut to: impl Write) -> io::Result<Blob> {
-    let (mut hash, mut bytes, mut buffer) = (Sha256::new(), 0, vec![0; BUFFER_BYTES]);
+    let (mut hash, mut bytes, mut buffer) = (Context::new(&SHA256), 0, vec![0; BUFFER_BYTES]);
     loop {
         let length = from.read(&mut buffer)?;
         if length == 0 {
-            return Ok(Blob { digest: hash.finalize().into(), bytes });
+            return Ok(Blob { digest: hash.finish().as_ref().try_into().map_err(io::Error::other)?, bytes });
         }
         let (part, _) = buffer.split_at(length);
         hash.update(part);
