@@ -19,6 +19,8 @@ end() {
     # An interrupted dpkg would need a repair.
     wait
     if [ "$status" -ne 0 ]; then
+        # The logs of one failed test are longer than what a CI service may keep.
+        grep -A 1 ' panicked at ' "$scratch/tests" | cut -c -600 >&2 || true
         df -h . >&2
         printf '\n%s FAILED in step "%s" after %s (exit code %s)\n' "$tier" "$current" "$(clock "$SECONDS")" "$status" >&2
     fi

@@ -146,7 +146,7 @@ fn lose_the_holder_of_three() -> anyhow::Result<()> {
     let write_on = |lab: &mut DatabaseLab, holder: usize| {
         let name = format!("{path}/of-{holder}");
         lab.until("the others have the holder's file", |lab| {
-            lab.server(holder)?.shell(&format!("touch {name}"))?;
+            lab.server(holder)?.shell(&format!("test -e {name} || touch {name}"))?;
             (1..3).try_for_each(|other| lab.server(other)?.shell(&format!("ls {name}")).map(drop)).map(Some)
         })
     };

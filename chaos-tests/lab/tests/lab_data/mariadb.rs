@@ -54,16 +54,12 @@ fn a_mariadb_copy_that_has_forgotten_a_commit_is_not_promoted_and_a_backup_is_pr
 
         lab.server(0)?.boot()?;
         lab.until_protected()?;
-        lab.write_password(2)?;
+        lab.apply_steady()?;
         lab.until("the copy has the commit", |lab| {
             Ok((lab.sql(1, "select count(*) from entries")? == "1").then_some(()))
         })?;
-        lab.back_up(|spec| spec.proof.database = "shop".into())?;
-        lab.until("the backup is proven", |lab| {
-            let seen = lab.backup_seen()?;
-            ensure!(seen.proven_unix_ms.is_some() && seen.problem.is_none(), "{seen:?}");
-            Ok(Some(()))
-        })?;
+        lab.until_protected()?;
+        lab.prove_backup()?;
 
         let [primary, _] = lab.until_protected()?;
         lab.until("the database is removed", |lab| {

@@ -269,7 +269,9 @@ impl<'a> Mirroring<'a> {
         peers.retain(|node, _| self.role != Role::Writer || !self.has_later_answer(*node));
         let holder = self.job.context.states.borrow().files_holder(&self.job.name);
         let was_current = self.peers.current_at.is_some_and(|at| at.elapsed() < CURRENT_FOR);
-        let extra_time = if was_current { Duration::ZERO } else { CATCH_UP_EXTRA };
+        // A stray writer can keep a copy from being whole, and no time would help.
+        let is_behind = !was_current && peers.values().max() > copy.usable_version();
+        let extra_time = if is_behind { CATCH_UP_EXTRA } else { Duration::ZERO };
         let facts = Facts {
             me,
             role: self.role,
