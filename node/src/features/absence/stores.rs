@@ -59,7 +59,8 @@ pub(crate) fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
             continue;
         }
         // With the container, so that two of one product stay two.
-        let server = server(&process, unit).filter(|_| !has_mirrored_database(&process, mirrors));
+        let server = server(&process, unit)
+            .filter(|_| mirrors.is_empty() || !has_mirrored_database(&process, mirrors));
         stores.extend(server.map(|store| (store, is_in_container.then(|| last.to_owned()))));
         if !is_in_container {
             stores.extend(

@@ -99,7 +99,7 @@ const UNPACK: &str =
 /// Follows the unpacking of a mirror: checks each SQLite database, whatever its name, and prints the number of files.
 const CHECK_MIRROR: &str = r#"
 files=$(find . -type f -printf . | wc --bytes)
-printf '%s' "$ACKNOWLEDGED" | while IFS= read -r path; do find "./$path" -type f -delete 2> /dev/null || true; done
+printf '%s' "$ACKNOWLEDGED" | while IFS= read -r path; do find "./$path" -maxdepth 0 -type f -delete 2> /dev/null || true; done
 find . -type f -printf '%s %P\n' | awk '$1 > 0 && $1 % 512 == 0' | cut -d ' ' -f 2- > ../candidates
 while IFS= read -r path; do
     [ -f "./$path" ] && [ "$(head -c 15 "./$path" | tr -d '\0')" = 'SQLite format 3' ] || continue

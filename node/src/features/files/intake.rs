@@ -11,12 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use stead_proto::features::files::spec::Intake;
-use stead_proto::features::files::{Content, FilePath};
+use stead_proto::features::files::{Content, FilePath, directories_above};
 use stead_proto::id::NodeId;
 
 use super::journal::{Journal, Line};
 use super::trash::{Trash, make_directory};
-use super::watcher::directories_above;
 use crate::base::clock;
 use crate::base::disk::total_and_free_bytes;
 

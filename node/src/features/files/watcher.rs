@@ -12,7 +12,7 @@ use std::path::Path;
 
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Errno;
-use stead_proto::features::files::FilePath;
+use stead_proto::features::files::{FilePath, directories_above};
 use stead_proto::limits::FILES_MAX;
 
 use crate::base::no_follow::is_absent;
@@ -116,12 +116,6 @@ impl Watcher {
 /// Whether one of `paths` is a directory above this one.
 pub(super) fn is_below(paths: &Paths, path: &[u8]) -> bool {
     directories_above(path).any(|above| paths.contains(above))
-}
-
-/// The outermost first.
-pub(super) fn directories_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
-    ends.filter_map(|(end, _)| path.get(..end))
 }
 
 /// The entry of this path, and those in a directory of that name.

@@ -13,6 +13,8 @@ use core::time::Duration;
 /// A standby holds a mass deletion for so long: time for the application to fail, and for the site to move to the good copy. It takes
 /// no later change meanwhile, so a longer time would turn the holder's next reboot into a loss of data.
 pub const HELD_FOR: Duration = Duration::from_secs(600);
+/// The losses of so long count as one deletion. It is less than `PACKED_WITHIN_MS`, so that a pack explains its losses to their end.
+pub const LOSSES_ADD_UP_FOR_MS: u64 = 1_800_000;
 /// New files that have one part in so many of the lost bytes may be the same data, packed.
 const PACKED_SHARE: u64 = 100;
 /// They were written so shortly before.
@@ -68,13 +70,13 @@ pub struct Amount {
     pub bytes: u64,
 }
 
-/// What a snapshot would do to a copy.
+/// What a snapshot would do to one directory of a copy.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Loss {
-    /// The [lasting](is_lasting) files before it, and those of them that are gone, and not just moved.
+    /// The [lasting](is_lasting) files of the whole copy, and those of them that are gone from that directory, and not just moved.
     pub before: Amount,
     pub lost: Amount,
-    /// Of the [recent](is_recent) files in the innermost directory that had all lost ones.
+    /// Of the [recent](is_recent) files in that directory.
     pub recent_bytes: u64,
 }
 

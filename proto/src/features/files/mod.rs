@@ -21,7 +21,7 @@ mod state;
 pub mod undo;
 
 pub use entry::{Content, Entry, Merge};
-pub use path::{FilePath, RESERVED};
+pub use path::{FilePath, RESERVED, directories_above};
 
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::id::NodeId;

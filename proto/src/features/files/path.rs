@@ -51,6 +51,11 @@ impl FilePath {
         (parts, name)
     }
 
+    /// The top directory, whose path is empty, and then the [others above it](directories_above).
+    pub fn directories(&self) -> impl Iterator<Item = &[u8]> {
+        [b"".as_slice()].into_iter().chain(directories_above(&self.0))
+    }
+
     /// Where the content with this hash goes if it loses a conflict. The extension stays last, because a web server
     /// goes by it. `None` if the path would be too long.
     #[must_use]
@@ -77,6 +82,13 @@ impl fmt::Display for FilePath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", String::from_utf8_lossy(&self.0))
     }
+}
+
+/// The outermost first, without the top one.
+#[must_use]
+pub fn directories_above(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
+    ends.filter_map(|(end, _)| path.get(..end))
 }
 
 #[cfg(test)]

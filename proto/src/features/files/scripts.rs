@@ -2,7 +2,7 @@
 //!
 //! This notices a common break-in. It does not stop an intruder who knows these rules.
 
-use super::FilePath;
+use super::{FilePath, directories_above};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::{string::String, vec::Vec};
 
@@ -30,7 +30,7 @@ impl Baseline {
     pub fn of<'a>(files: impl Iterator<Item = (&'a FilePath, bool)>) -> Self {
         let (mut counts, mut scripts) = (BTreeMap::<&[u8], (u32, u32)>::new(), Vec::new());
         for (path, is_script) in files {
-            for directory in directories_above(path.as_bytes()) {
+            for directory in path.directories() {
                 let (all, of_scripts) = counts.entry(directory).or_default();
                 (*all, *of_scripts) = (all.saturating_add(1), of_scripts.saturating_add(is_script.into()));
             }
@@ -56,7 +56,8 @@ impl Baseline {
     }
 
     fn is_among_code(&self, path: &[u8]) -> bool {
-        directories_above(path).find_map(|directory| self.has_code.get(directory)) == Some(&true)
+        let mut outwards = directories_above(path).rev().chain([b"".as_slice()]);
+        outwards.find_map(|directory| self.has_code.get(directory)) == Some(&true)
     }
 }
 
@@ -92,12 +93,6 @@ fn enables_scripts(line: &str) -> bool {
     (sets_handler && words.next().is_some_and(|handler| handler.contains("php")))
         || line.contains("auto_prepend_file")
         || line.contains("auto_append_file")
-}
-
-/// The innermost first, and the top one last.
-fn directories_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let ends = path.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/').map(|(end, _)| end);
-    ends.chain([0]).filter_map(|end| path.get(..end))
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use stead_proto::id::NodeId;
 
 use super::disk::key_of;
 use super::history::History;
+use super::loss::Losses;
 use super::manifest::{self, Hash, Manifest};
 use super::offer::{Offer, Snapshot};
 use super::scanner::{Pass, Scanner};
@@ -73,6 +74,7 @@ pub(super) struct LocalCopy {
     pub(super) offer: Arc<Offer>,
     pub(super) record: Record,
     pub(super) history: History,
+    pub(super) losses: Losses,
     /// `None` while the directory cannot be opened.
     pub(super) scanner: Option<Scanner>,
     pub(super) present: Option<Present>,
@@ -84,7 +86,16 @@ impl LocalCopy {
         let stored = load(&settings.home, RECORD).filter(|record: &Record| record.path == settings.path);
         let record = stored.unwrap_or_else(|| Record { path: settings.path.clone(), ..Record::default() });
         let history = History::new(&settings.home);
-        let copy = Self { settings, offer, record, history, scanner: None, present: None, staging: None };
+        let copy = Self {
+            settings,
+            offer,
+            record,
+            history,
+            losses: Losses::default(),
+            scanner: None,
+            present: None,
+            staging: None,
+        };
         copy.update_offer();
         copy
     }

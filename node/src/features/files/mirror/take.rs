@@ -97,7 +97,10 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
     if new.top.user == 0 && !copy.settings.intake.root {
         return Err(io::Error::other("it belongs to root there. Set `root = true` for a container's volume"));
     }
-    if !target.cause.is_ordered() && holds(copy, &top, &old, &target)? {
+    let shared_unix_ms = if copy.record.version.is_some() { copy.record.shared_unix_ms } else { now };
+    let losses = copy.losses.after(&old, new, shared_unix_ms, now);
+    let is_suspect = losses.is_none();
+    if !target.cause.is_ordered() && holds(copy, &top, &old, &target, is_suspect)? {
         return Ok(Outcome::Held);
     }
     let quota_base = admit(copy, old.amount(), &target)?;
@@ -126,7 +129,7 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
         }
         switch = Some(staging.seal(&top, plan, copy.scanner.as_mut().ok_or(io::ErrorKind::NotFound)?)?);
     }
-    keep_history(copy, &top, &old, &target);
+    keep_history(copy, &top, &old, new, is_suspect || target.cause == Cause::Restore);
 
     let (digest, entries) = (new.digest()?, new.amount().files);
     let switched_unix_ms =
@@ -144,6 +147,7 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
     };
     let before = std::mem::replace(&mut copy.record, next);
     copy.store().inspect_err(|_| copy.record = before)?;
+    copy.losses = losses.filter(|_| !target.cause.is_ordered()).unwrap_or_default();
     Ok(Outcome::Ready)
 }
 
@@ -159,8 +163,14 @@ pub(super) fn confirm(copy: &mut LocalCopy) -> io::Result<()> {
 }
 
 /// Returns whether the snapshot is refused. An overdue one passes once all the files that it loses are kept.
-fn holds(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) -> io::Result<bool> {
-    let (Record { version, shared_unix_ms, switched_unix_ms, .. }, new) = (&copy.record, &target.manifest);
+fn holds(
+    copy: &LocalCopy,
+    top: &File,
+    old: &Manifest,
+    target: &Target<'_>,
+    is_suspect: bool,
+) -> io::Result<bool> {
+    let (Record { shared_unix_ms, switched_unix_ms, .. }, new) = (&copy.record, &target.manifest);
     // The endpoint may be on a new server, where the application has only set itself up. But if a second server has written to the
     // mirror, it is this one that is new.
     let has_one_author = target.version.changes.keys().all(|node| *node == target.version.author);
@@ -171,8 +181,6 @@ fn holds(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) -> i
     {
         return Ok(true);
     }
-    let now = clock::unix_ms();
-    let is_suspect = loss::is_suspect(old, new, if version.is_some() { *shared_unix_ms } else { now }, now);
     if !is_suspect || target.cause != Cause::Overdue {
         return Ok(is_suspect);
     }
@@ -301,11 +309,8 @@ fn set_aside(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) 
 }
 
 /// A current copy matters more than an earlier state, so a failure stops nothing.
-fn keep_history(copy: &mut LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) {
-    let Record { version, is_original, switched_unix_ms, shared_unix_ms, .. } = &copy.record;
-    let is_drastic = target.cause == Cause::Restore
-        || (target.cause != Cause::Following
-            && loss::is_suspect(old, &target.manifest, *shared_unix_ms, clock::unix_ms()));
+fn keep_history(copy: &mut LocalCopy, top: &File, old: &Manifest, new: &Manifest, is_drastic: bool) {
+    let Record { version, is_original, switched_unix_ms, .. } = &copy.record;
     let is_due = *is_original || is_drastic || copy.history.is_due();
     let mut kept = Ok(());
     if is_due && (*is_original || copy.is_whole()) {
@@ -317,7 +322,7 @@ fn keep_history(copy: &mut LocalCopy, top: &File, old: &Manifest, target: &Targe
         };
         kept = copy.history.add(old, since_unix_ms);
     }
-    if let Err(error) = kept.and(copy.history.keep_blocks(top, old, &target.manifest)) {
+    if let Err(error) = kept.and(copy.history.keep_blocks(top, old, new)) {
         tracing::warn!(path = %copy.settings.path.display(), %error, "cannot keep an earlier state");
     }
 }

@@ -17,7 +17,7 @@ use std::time::Instant;
 use stead_proto::features::files::brake::Turnover;
 use stead_proto::features::files::spec::Intake;
 use stead_proto::features::files::undo::{Deed, Undo};
-use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Merge};
+use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Merge, directories_above};
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
 
@@ -28,7 +28,7 @@ use super::messages::{Answer, CHUNK_BYTES, Cursor, EmptyDirectories, FILES_PER_R
 use super::omissions::{self, Omission};
 use super::trash::{Trash, make_directory};
 use super::tree::{Staged, Tree, Unusable, length};
-use super::watcher::{Paths, Watcher, directories_above};
+use super::watcher::{Paths, Watcher};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
 pub(super) use scan::{Braking, Scan};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use ring::digest::{Context, SHA256};
 use stead_proto::features::files::brake::{Losses, is_lasting};
-use stead_proto::features::files::{Content, Entry, FilePath};
+use stead_proto::features::files::{Content, Entry, FilePath, directories_above};
 use stead_proto::limits::FILES_MAX;
 
 use super::{Inner, Replica, read_chunk};
@@ -19,7 +19,7 @@ use crate::features::files::index::Index;
 use crate::features::files::messages::CHUNK_BYTES;
 use crate::features::files::omissions::Omission;
 use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
-use crate::features::files::watcher::{Paths, Watcher, at_or_below, directories_above, is_below};
+use crate::features::files::watcher::{Paths, Watcher, at_or_below, is_below};
 
 /// A copy of a database that is in use would be torn, and replacing one would corrupt it.
 const SQLITE_ENDINGS: [&[u8]; 3] = [b"-wal", b"-shm", b"-journal"];

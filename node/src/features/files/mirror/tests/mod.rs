@@ -124,6 +124,29 @@ fn a_mass_deletion_is_held_and_can_be_restored_after_it_was_accepted() {
     assert_equal(&holder.path().with_file_name("before"), &standby.path());
 }
 
+#[needs(root)]
+#[test]
+fn a_slow_deletion_is_held_once_it_has_added_up() {
+    let [mut holder, mut standby] = servers(TWENTY_FILES);
+    for (number, outcome) in (1..10).map(|number| (number, Outcome::Ready)).chain([(10, Outcome::Held)]) {
+        holder.run(&format!("rm up/{number}"));
+        holder.publish();
+        assert_eq!(standby.take(&holder, Cause::Following).unwrap(), outcome, "{number}");
+    }
+    assert_eq!(standby.take(&holder, Cause::Decision).unwrap(), Outcome::Ready);
+    holder.run("rm up/11");
+    follow(&mut holder, &mut standby);
+}
+
+#[needs(root)]
+#[test]
+fn the_compaction_of_a_store_hides_no_deletion_elsewhere() {
+    let [mut holder, mut standby] = servers(&format!("{TWENTY_FILES}; mkdir db; seq 5000 > db/1"));
+    holder.run("rm -r up db/1; seq 6000 > db/2; touch -d '1 min' db/2");
+    holder.publish();
+    assert_eq!(standby.take(&holder, Cause::Following).unwrap(), Outcome::Held);
+}
+
 #[needs(root, "rsync")]
 #[test]
 fn an_overdue_deletion_passes_once_its_files_are_kept() {
