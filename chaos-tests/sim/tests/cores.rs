@@ -7,7 +7,9 @@ use std::time::Duration;
 use stead_proto::marks::Mark;
 use stead_sim::cores::coverage::cover;
 use stead_sim::cores::state_growth::live;
-use stead_sim::cores::{Search, play, play_with_liar, run_with_restarts, run_with_rollbacks, search};
+use stead_sim::cores::{
+    Search, play, play_with_liar, run_with_last_server, run_with_restarts, run_with_rollbacks, search,
+};
 use stead_sim::mesh::step_log::StepLog;
 use stead_test_attribute::needs;
 use stead_test_needs::is_long_run;
@@ -73,6 +75,17 @@ fn restarts_that_keep_their_leases_never_make_two_holders() {
     }
     println!("{} leases were kept", Mark::KeptForRestart.hits());
     assert!(Mark::KeptForRestart.hits() >= seeds);
+}
+
+#[test]
+fn a_holder_that_votes_alone_never_makes_two_holders() {
+    stead_proto::sign::mock::switch_on();
+    let runs = (1..).filter_map(|seed| Some((seed, run_with_last_server(seed, LASTS)?)));
+    for (seed, run) in runs.take(if is_long_run() { 60 } else { 4 }) {
+        assert_eq!(run.outcome.violation, None, "seed {seed}");
+        println!("seed {seed}: {} times alone so far", Mark::VotesAlone.hits());
+    }
+    assert!(Mark::VotesAlone.hits() > 0);
 }
 
 #[test]

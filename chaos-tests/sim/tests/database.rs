@@ -2,7 +2,7 @@
 
 use stead_proto::features::database::spec::Engine;
 use stead_proto::rules::{Rule, Rules};
-use stead_sim::database::{Defect, provoke, search};
+use stead_sim::database::{Defect, provoke, search, without_relay};
 use stead_test_needs::is_long_run;
 
 /// `STEAD_SEEDS=N` searches longer.
@@ -17,6 +17,17 @@ fn no_acknowledged_commit_is_lost_and_every_copy_returns() {
             totals.promotions > seeds && totals.rewinds > seeds && totals.acknowledged > 100 * seeds,
             "{totals:?}"
         );
+    }
+}
+
+#[test]
+fn no_acknowledged_commit_is_lost_without_the_relay() {
+    for engine in [Engine::Postgres, Engine::MariaDb] {
+        let seeds = 0..if is_long_run() { 300 } else { 15 };
+        let failures =
+            Vec::from_iter(seeds.filter_map(|seed| Some((seed, without_relay(seed, engine, None)?))));
+        assert_eq!(failures, [], "{engine:?}");
+        assert!((0..100).any(|seed| without_relay(seed, engine, Some(Defect::WaitTimesOut)).is_some()));
     }
 }
 

@@ -24,8 +24,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
-use stead_proto::features::database::FAILBACK_AFTER;
+use stead_proto::features::database::{FAILBACK_AFTER, Stage};
 use stead_proto::features::files::handover;
+use stead_proto::features::placement;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
@@ -253,9 +254,24 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
         interrupted,
         incident: incident(&answers, endpoint),
     };
-    let over = order::Drill::Over(render(&result).trim_end().into());
-    order(session, Act::Drill { endpoint: endpoint.clone(), step: over }, &answers, String::new()).await?;
+    record(session, endpoint, &result, &answers).await?;
     Ok(result)
+}
+
+async fn record(
+    session: &Session,
+    endpoint: &Name,
+    result: &Drill,
+    answers: &Answers,
+) -> Result<(), Failure> {
+    let has_prices = Agreement::of(answers).state().is_some_and(|state| state.version >= placement::SINCE);
+    if let Some((there_ms, back_ms)) =
+        result.there_ms.zip(result.back_ms).filter(|_| has_prices && result.passed)
+    {
+        let price_ms = there_ms.midpoint(back_ms).try_into().unwrap_or(u32::MAX);
+        step(session, endpoint, order::Drill::Price(price_ms), answers).await?;
+    }
+    step(session, endpoint, order::Drill::Over(render(result).trim_end().into()), answers).await.map(drop)
 }
 
 /// How the move to the other server has ended.
@@ -324,7 +340,14 @@ async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, with
         let has_started = site.endpoints.get(endpoint).zip(agreement.recent_report_of(node)).is_some_and(
             |(spec, report)| serves(report, spec) && (report.holds(endpoint) || !site.is_cold(spec)),
         );
+        let is_primary = |name| {
+            agreement
+                .recent_report_of(node)
+                .and_then(|report| report.database(name))
+                .is_some_and(|seen| seen.stage == Stage::Primary)
+        };
         holding.agreed
+            && site.direct_databases(endpoint).all(is_primary)
             && holding.serving == [node].into()
             && has_started
             && view::routes_to(agreement, endpoint, node)
@@ -437,6 +460,7 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         routed,
         pauses: state.site.is_cold(spec)
             || spec.connector().is_some()
+            || state.site.direct_databases(endpoint).next().is_some()
             || state.site.files_written_by(endpoint).next().is_some(),
         databases: following(state, endpoint, holder, next).map_err(refused)?,
     })

@@ -129,6 +129,7 @@ fn adopt(mesh: &mut LabMesh, programs: &str) -> anyhow::Result<()> {
         alone: Alone::Write,
         patience_ms: 2_000,
         endpoint: Some("www".parse()?),
+        is_direct: false,
     };
     mesh.until("every server has joined", TIMEOUT, super::scenes::all_joined)?;
     // It is refused until the others know that a is back.

@@ -24,6 +24,7 @@ pub(crate) mod integrity;
 pub(crate) mod jobs;
 pub(crate) mod notify;
 pub(crate) mod pages;
+pub(crate) mod placement;
 pub(crate) mod rebuild;
 pub(crate) mod release;
 pub(crate) mod status_page;

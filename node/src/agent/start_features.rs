@@ -6,7 +6,7 @@ use crate::base::config::Config;
 use crate::base::identity::Identity;
 use crate::features::{
     Calls, Context, Links, Reads, absence, access, backup, certificates, configuration, database, files,
-    firewall, integrity, jobs, locks, notify, rebuild, release, secret_files, status_page,
+    firewall, integrity, jobs, locks, notify, placement, rebuild, release, secret_files, status_page,
 };
 use crate::transport::Transport;
 
@@ -42,6 +42,7 @@ pub(crate) fn start(
             identity,
             links.database_peers.subscribe(),
             links.is_shutting_down.subscribe(),
+            links.held.subscribe(),
         )
         .run(),
     );
@@ -62,6 +63,7 @@ pub(crate) fn start(
     tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe()));
     tasks.spawn(locks::run(context.clone()));
     tasks.spawn(notify::heartbeat::run(context.clone()));
+    tasks.spawn(placement::run(context.clone(), links.held.subscribe()));
     tasks.spawn(rebuild::run(context.clone(), identity.clone()));
     tasks.spawn(release::run(context.clone(), calls.release, reads.release, links.comparisons.clone()));
     tasks.spawn(secret_files::run(context.clone(), links.missing_files.clone()));

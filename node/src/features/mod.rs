@@ -35,6 +35,8 @@ pub mod notify;
 #[cfg(target_os = "linux")]
 pub(crate) mod pages;
 #[cfg(target_os = "linux")]
+pub(crate) mod placement;
+#[cfg(target_os = "linux")]
 pub(crate) mod rebuild;
 #[cfg(target_os = "linux")]
 pub mod release;

@@ -1,4 +1,4 @@
-//! Lists the kernel's TCP sockets over netlink (`sock_diag(7)`), one port at a time.
+//! Lists and resets the kernel's TCP sockets over netlink (`sock_diag(7)`), one port at a time.
 //!
 //! **Invariant.** Every wait has a deadline. A dump with more than [`SOCKETS_MAX`] sockets is an error, never
 //! a truncated list.
@@ -22,8 +22,13 @@ const ENTRY_BYTES_MAX: usize = 512;
 
 /// Numbers of `linux/netlink.h`, `linux/sock_diag.h`, `linux/inet_diag.h` and `net/tcp_states.h`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const SOCK_DESTROY: u16 = 21;
 const NLM_F_REQUEST: u16 = 0x1;
+const NLM_F_REQUEST_ACK: u16 = 0x5;
 const NLM_F_REQUEST_DUMP: u16 = 0x301;
+const DUMP: (u16, u16) = (SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST_DUMP);
+const ANY_COOKIE: [u8; 8] = [0xff; 8];
+const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 const NLM_F_DUMP_INTR: u16 = 0x10;
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
@@ -88,6 +93,7 @@ pub(crate) struct Exchange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     family: u8,
+    cookie: [u8; 8],
     pub(crate) flow: Flow,
     /// For a listener: the length and limit of its accept queue.
     pub(crate) queue: (u32, u32),
@@ -95,6 +101,7 @@ pub(crate) struct Entry {
     pub(crate) exchange: Option<Exchange>,
     /// What a descriptor of this socket links to in `/proc/PID/fd`.
     pub(crate) inode: u32,
+    pub(crate) user: u32,
 }
 
 /// An open socket to the kernel, in the network namespace of the thread that opened it.
@@ -143,13 +150,19 @@ impl Diag {
     }
 
     fn find_listener(&mut self, at: SocketAddr) -> Result<Option<Entry>, DiagError> {
+        self.ask((SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST), (Flow { local: at, remote: ANYWHERE }, ANY_COOKIE))
+    }
+
+    /// Ends a connection with a reset. One that has ended is no error.
+    pub(crate) fn reset(&mut self, connection: &Entry) -> Result<(), DiagError> {
+        self.ask((SOCK_DESTROY, NLM_F_REQUEST_ACK), (connection.flow, connection.cookie)).map(drop)
+    }
+
+    /// About one socket.
+    fn ask(&mut self, kind: (u16, u16), socket: SocketId) -> Result<Option<Entry>, DiagError> {
         self.sequence = self.sequence.wrapping_add(1);
-        let (family, address) = match at.ip() {
-            IpAddr::V4(ip) => (AF_INET, ip.octets().to_vec()),
-            IpAddr::V6(ip) => (AF_INET6, ip.octets().to_vec()),
-        };
-        let socket = SocketId { port: at.port(), address: &address };
-        self.socket.send(&request(self.sequence, NLM_F_REQUEST, family, &socket, LISTEN, 0), 0)?;
+        let family = if socket.0.local.is_ipv4() { AF_INET } else { AF_INET6 };
+        self.socket.send(&request(self.sequence, kind, family, socket, LISTEN, 0), 0)?;
         let mut answer = Vec::with_capacity(ENTRY_BYTES_MAX);
         loop {
             answer.clear();
@@ -162,7 +175,9 @@ impl Diag {
                 return Ok(entry(message));
             }
             let error = refusal(message);
-            return if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error.into()) };
+            let is_gone =
+                matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle);
+            return if is_gone || error.raw_os_error() == Some(0) { Ok(None) } else { Err(error.into()) };
         }
     }
 
@@ -184,8 +199,7 @@ impl Diag {
         found: &mut Vec<Entry>,
     ) -> Result<(), DiagError> {
         self.sequence = self.sequence.wrapping_add(1);
-        let all = SocketId { port, address: &[] };
-        self.socket.send(&request(self.sequence, NLM_F_REQUEST_DUMP, family, &all, states, extensions), 0)?;
+        self.socket.send(&request(self.sequence, DUMP, family, all_of(port), states, extensions), 0)?;
         let end = Instant::now() + DUMP_WAIT;
         let mut answer = Vec::with_capacity(ANSWER_BYTES_MAX);
         loop {
@@ -216,40 +230,42 @@ impl Diag {
     }
 }
 
-/// What a request asks for: every socket of a port, or the one that has this address.
-struct SocketId<'a> {
-    port: u16,
-    address: &'a [u8],
+/// What a request asks for, with the socket's cookie. Without that, the kernel would take the listener for a connection that has ended.
+type SocketId = (Flow, [u8; 8]);
+
+const fn all_of(port: u16) -> SocketId {
+    (Flow { local: SocketAddr::new(ANYWHERE.ip(), port), remote: ANYWHERE }, ANY_COOKIE)
 }
 
 /// `struct inet_diag_req_v2`.
 fn request(
     sequence: u32,
-    flags: u16,
+    (kind, flags): (u16, u16),
     family: u8,
-    socket: &SocketId<'_>,
+    (Flow { local, remote }, cookie): SocketId,
     states: u32,
     extensions: u8,
 ) -> Vec<u8> {
-    const ADDRESS_BYTES: usize = 16;
-    const OTHER_END_AND_INTERFACE_BYTES: usize = 20;
-    const ANY_COOKIE: [u8; 8] = [0xff; 8];
-    let mut address = socket.address.to_vec();
-    address.resize(ADDRESS_BYTES, 0);
+    const ANY_INTERFACE: [u8; 4] = [0; 4];
+    let address = |at: SocketAddr| match at.ip() {
+        IpAddr::V4(ip) => [&ip.octets()[..], &[0; 12]].concat(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
     let body = [
         &[family, IPPROTO_TCP, extensions, 0][..],
         &states.to_ne_bytes(),
-        &socket.port.to_be_bytes(),
-        &[0; 2],
-        &address,
-        &[0; OTHER_END_AND_INTERFACE_BYTES],
-        &ANY_COOKIE,
+        &local.port().to_be_bytes(),
+        &remote.port().to_be_bytes(),
+        &address(local),
+        &address(remote),
+        &ANY_INTERFACE,
+        &cookie,
     ]
     .concat();
     let length = u32::try_from(HEADER_BYTES + body.len()).expect("a request has 72 bytes");
     [
         &length.to_ne_bytes()[..],
-        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &kind.to_ne_bytes(),
         &flags.to_ne_bytes(),
         &sequence.to_ne_bytes(),
         &[0; 4],
@@ -292,7 +308,16 @@ fn entry(message: &[u8]) -> Option<Entry> {
     let queue = (number(fixed, 56)?, number(fixed, 60)?);
     let info = find(attributes, INET_DIAG_INFO);
     let (offered, exchange) = (info.and_then(offered), info.and_then(exchange));
-    Some(Entry { family, flow, queue, offered, exchange, inode: number(fixed, 68)? })
+    Some(Entry {
+        family,
+        cookie: *fixed.get(44..)?.first_chunk()?,
+        flow,
+        queue,
+        offered,
+        exchange,
+        inode: number(fixed, 68)?,
+        user: number(fixed, 64)?,
+    })
 }
 
 /// An address in the form in which its packets carry it.
@@ -353,10 +378,26 @@ mod tests {
 
     #[test]
     fn a_request_is_as_long_as_it_says() {
-        let all = SocketId { port: 443, address: &[] };
-        let request = request(7, NLM_F_REQUEST_DUMP, AF_INET, &all, LISTEN, WANT_INFO);
+        let request = request(7, DUMP, AF_INET, all_of(443), LISTEN, WANT_INFO);
         assert_eq!((request.len(), number(&request, 0), number(&request, 8)), (72, Some(72), Some(7)));
         assert_eq!(request[24..26], 443u16.to_be_bytes());
+    }
+
+    #[stead_test_attribute::needs(root)]
+    #[test]
+    fn a_reset_ends_one_connection_and_never_its_listener() {
+        let mut diag = Diag::open().unwrap();
+        for (listen, dial) in [("127.0.0.1:0", "127.0.0.1"), ("[::]:0", "127.0.0.1"), ("[::]:0", "::1")] {
+            let listener = TcpListener::bind(listen).unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let (visitor, _accepted) =
+                (TcpStream::connect((dial, port)).unwrap(), listener.accept().unwrap());
+            let connection = diag.connections(port).unwrap()[0];
+            diag.reset(&connection).and_then(|()| diag.reset(&connection)).unwrap();
+            visitor.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+            assert_eq!(visitor.peek(&mut [0]).unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+            assert!(TcpStream::connect((dial, port)).is_ok());
+        }
     }
 
     #[test]

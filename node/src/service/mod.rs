@@ -94,8 +94,15 @@ pub enum ServiceError {
 pub struct Services {
     running: BTreeMap<Name, Running>,
     fronts: watch::Sender<EndpointPorts>,
-    cheap_to_move: watch::Sender<BTreeSet<Name>>,
+    treatment: watch::Sender<Treatment>,
     events: mpsc::Sender<ServiceEvent>,
+}
+
+/// What follows for the services from their endpoints.
+#[derive(Debug, Default)]
+struct Treatment {
+    cheap_to_move: BTreeSet<Name>,
+    left_to_operator: BTreeSet<Name>,
 }
 
 #[derive(Debug)]
@@ -112,7 +119,7 @@ impl Services {
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let fronts = watch::Sender::new(EndpointPorts::default());
-        (Self { running: BTreeMap::new(), fronts, cheap_to_move: watch::Sender::default(), events }, receiver)
+        (Self { running: BTreeMap::new(), fronts, treatment: watch::Sender::default(), events }, receiver)
     }
 
     /// Sets the public ports, which determine where an application may listen.
@@ -122,7 +129,12 @@ impl Services {
 
     /// Names the services that count as down as soon as they seem to hang. See [`stead_proto::site::hang`].
     pub fn set_cheap_to_move(&self, names: BTreeSet<Name>) {
-        self.cheap_to_move.send_replace(names);
+        self.treatment.send_modify(|all| all.cheap_to_move = names);
+    }
+
+    /// Names the services that are not restarted while somebody is at work on this server.
+    pub(crate) fn set_left_to_operator(&self, names: BTreeSet<Name>) {
+        self.treatment.send_modify(|all| all.left_to_operator = names);
     }
 
     /// Replaces the set of services. Unchanged ones keep their state. Changed ones become unknown, and their
@@ -177,7 +189,7 @@ impl Services {
         let runner = Runner::new(
             service.clone(),
             self.fronts.subscribe(),
-            self.cheap_to_move.subscribe(),
+            self.treatment.subscribe(),
             sender,
             self.events.clone(),
         );

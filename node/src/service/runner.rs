@@ -5,15 +5,14 @@ use super::passive_check::{Location, PassiveCheck};
 use super::probe::{Outcome, TIMER_LATE_MAX, asked, probe};
 use super::restart::{RestartRequest, Restarter};
 use super::visitors::Visitors;
-use super::{Children, ServiceEvent, now};
+use super::{Children, ServiceEvent, Treatment, now};
+use crate::host::{Root, work};
 use crate::log_events;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::health::{Advice, Health, Probed, Reason, Verdict};
-use stead_proto::id::Name;
 use stead_proto::limits::CHECK_EVERY_MS_MIN;
 use stead_proto::service::{self, Service};
 use stead_proto::site::hang::AnswerTimes;
@@ -43,7 +42,7 @@ pub(super) enum Control {
 pub(super) struct Runner {
     service: Arc<Service>,
     fronts: watch::Receiver<EndpointPorts>,
-    cheap_to_move: watch::Receiver<BTreeSet<Name>>,
+    treatment: watch::Receiver<Treatment>,
     health: Health,
     restarter: Option<Restarter>,
     latest: watch::Sender<ServiceEvent>,
@@ -67,7 +66,7 @@ impl Runner {
     pub(super) fn new(
         service: Service,
         fronts: watch::Receiver<EndpointPorts>,
-        cheap_to_move: watch::Receiver<BTreeSet<Name>>,
+        treatment: watch::Receiver<Treatment>,
         latest: watch::Sender<ServiceEvent>,
         events: mpsc::Sender<ServiceEvent>,
     ) -> Self {
@@ -75,7 +74,7 @@ impl Runner {
         Self {
             service: Arc::new(service),
             fronts,
-            cheap_to_move,
+            treatment,
             health,
             restarter: None,
             latest,
@@ -142,7 +141,7 @@ impl Runner {
         });
         let from = next.max(Instant::now());
         let mut suspicion =
-            self.suspicion().filter(|_| self.cheap_to_move.borrow().contains(&self.service.name));
+            self.suspicion().filter(|_| self.treatment.borrow().cheap_to_move.contains(&self.service.name));
         loop {
             let hangs_at = suspicion.map_or(from, |(_, silence)| from + silence);
             let at = now();
@@ -194,7 +193,14 @@ impl Runner {
         };
         self.inconclusive = 0;
         let is_ok = probed == Probed::Ok;
-        let advice = self.health.observe(probed, now());
+        let mut advice = self.health.observe(probed, now());
+        if advice != Advice::Watch
+            && self.treatment.borrow().left_to_operator.contains(&self.service.name)
+            && work::under_way(&Root::of_this_server()).is_some()
+        {
+            self.health.skip_restart();
+            advice = Advice::Watch;
+        }
         if is_ok {
             // A pause that has ended by itself counts in full, so that the next one moves nothing.
             let took = self.hangs_since.take().map_or(span_since(started), |since| now().since(since));
@@ -329,7 +335,13 @@ mod tests {
         let first = ServiceEvent::unknown(service.name.clone());
         let fronts = watch::channel(EndpointPorts::default()).1;
         (
-            Runner::new(service, fronts, watch::channel(BTreeSet::new()).1, watch::channel(first).0, events),
+            Runner::new(
+                service,
+                fronts,
+                watch::channel(Treatment::default()).1,
+                watch::channel(first).0,
+                events,
+            ),
             receiver,
         )
     }

@@ -31,6 +31,8 @@ marks! {
     SteppedAside,
     /// An agent stopped for a restart, and kept its lease.
     KeptForRestart,
+    /// Only the holder votes, because a server is lost.
+    VotesAlone,
     /// A node serves alone, in two-voter mode.
     HoldsAlone,
     /// A leader transferred leadership to a voter that reaches more peers.

@@ -26,6 +26,7 @@ pub mod jobs;
 pub mod locks;
 pub mod notify;
 pub mod pages;
+pub mod placement;
 pub mod rebuild;
 pub mod release;
 pub mod status_page;

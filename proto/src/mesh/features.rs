@@ -26,6 +26,7 @@ use crate::features::jobs::observed::{OwnJobs, Tenure};
 use crate::features::notify::{downtime::Downtime, outbox::Outbox, second_sender};
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
+use crate::features::placement::observed::OwnPlacement;
 use crate::features::rebuild::RebuildSeen;
 use crate::features::release::observed::OwnRelease;
 use crate::features::release::{Comparison, Progress, ReleaseSeen};
@@ -92,6 +93,8 @@ pub enum Observation {
         index: u64,
         progress: Progress,
     },
+    /// Whether an operator is logged in, or a package manager or Compose runs.
+    Work(bool),
 }
 
 /// The features' parts in the core.
@@ -110,6 +113,7 @@ pub(super) struct Features {
     pub(super) jobs: OwnJobs,
     pub(super) outbox: Outbox,
     pub(super) pages: OwnPages,
+    pub(super) placement: OwnPlacement,
     release: OwnRelease,
     /// Passed on to the reports unread.
     upkeep: UpkeepSeen,
@@ -219,6 +223,10 @@ impl Mesh {
                 }
                 Reaction::BOTH
             }
+            Observation::Work(is_under_way) => {
+                features.placement.take_work(now, is_under_way);
+                Reaction::NONE
+            }
             Observation::Sent { name, begun, result } => {
                 self.handovers.take_sent(&name, begun, result);
                 Reaction::RECONSIDER
@@ -258,6 +266,7 @@ impl Mesh {
     /// Features have no timers: they run with each report of this node.
     pub(super) fn run_features(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.advance_handovers(now, out);
+        self.return_home(now, out);
         // A request could write into a database whose last changes are sent.
         let may_fetch = self.handovers.is_empty() && !self.features.release.is_mixed();
         let (context, features) = self.context_and_features();
@@ -289,7 +298,8 @@ impl Mesh {
             }
         }
         self.features.jobs = jobs;
-        if self.health.overrule(health) {
+        let has_waited = self.wait_for_faults(now, &mut health);
+        if self.health.overrule(health) || has_waited {
             self.forwarding.expedite();
             self.reconsider_all(now, out);
         }
@@ -305,7 +315,22 @@ impl Mesh {
         let is_writer = |name| state.files_holder(name).is_some_and(|(holder, _)| holder == self.me);
         let mut databases =
             site.databases.iter().filter(|(_, spec)| spec.endpoint.as_ref().is_none_or(|of| of == endpoint));
-        databases.all(|(name, _)| has_primary(name)) && site.files_written_by(endpoint).all(is_writer)
+        databases.all(|(name, _)| has_primary(name))
+            && site.files_written_by(endpoint).all(is_writer)
+            && site.direct_databases(endpoint).all(|name| self.is_primary(name))
+    }
+
+    fn is_primary(&self, database: &Name) -> bool {
+        self.state.databases.get(database).is_some_and(|record| record.primary == self.me)
+            && self.features.databases.is_writable(database)
+    }
+
+    /// Whether a database that the application needs on this server has failed here, or cannot come. One that is on its way has not.
+    pub(super) fn has_lost_primary(&self, endpoint: &Name) -> bool {
+        self.state.site.direct_databases(endpoint).any(|name| {
+            self.state.databases.get(name).is_some_and(|record| !record.synced.contains(&self.me))
+                && !self.is_primary(name)
+        })
     }
 
     /// An isolated node has no majority either, but its peers tell of that.

@@ -57,16 +57,26 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         let up = inventory.is_up(*node);
         up && inventory.nodes.get(node).is_some_and(|found| found.since >= settled)
     };
-    let missing: Vec<NodeId> = state
+    let is_there =
+        |node: &NodeId| if config.voters.contains(node) { inventory.is_up(*node) } else { returned(node) };
+    let mut missing: Vec<NodeId> = state
         .members
         .keys()
         .copied()
         .filter(|node| state.wants_vote(*node) && !config.voters.contains(node) && returned(node))
         .collect();
+    let (three, holder) = (state.three_voters(), state.only_holder());
+    if let Some(three) = three.as_ref().filter(|three| three.iter().any(|node| !is_there(node))) {
+        // With two voters, the holder would need the other one again.
+        missing.retain(|node| Some(*node) == holder || !holder.is_some_and(|holder| three.contains(&holder)));
+        let others = config.voters.iter().filter(|node| Some(**node) != holder);
+        changes.extend(others.map(|node| (Change::Remove(*node), Cause::HolderSuffices)));
+    }
     changes.extend(missing.iter().map(|node| (Change::Add(*node), Cause::CaughtUp)));
     let has_tiebreaker = config.tiebreaker.or(state.wanted_tiebreaker()).is_some();
     let mode = if has_tiebreaker { tiebreak } else { pair };
-    changes.extend(mode(state, !missing.is_empty()));
+    let of_mode = mode(state, !missing.is_empty());
+    changes.extend(of_mode.filter(|(change, _)| three.is_none() || *change == Change::LeavePair));
     let gone = config.voters.iter().filter(|node| !inventory.is_up(**node));
     changes.extend(gone.map(|node| (Change::Remove(*node), Cause::Unreached)));
     let full = inventory.reports_of_live(&config.voters).filter(|report| report.full_ms().is_some());
@@ -97,9 +107,7 @@ fn tiebreak(state: &State, growing: bool) -> Option<(Change, Cause)> {
 
 /// Two-voter mode is on while there are exactly two voters and one of them is first in every plan.
 fn pair(state: &State, growing: bool) -> Option<(Change, Cause)> {
-    let holders: BTreeSet<NodeId> =
-        state.plans.values().filter_map(|plan| plan.seats.first()).map(|successor| successor.node).collect();
-    let only = (holders.len() == 1).then(|| holders.first().copied()).flatten();
+    let only = state.only_holder();
     match state.config.pair {
         Some(_) if growing => Some((Change::LeavePair, Cause::ThirdVoter)),
         Some(alone) if only != Some(alone) => Some((Change::LeavePair, Cause::EndpointMoves)),

@@ -2,7 +2,7 @@
 
 use crate::command::{Command, PlanReason};
 use crate::evidence;
-use crate::features::pages;
+use crate::features::{database, pages};
 use crate::id::{Name, NodeId};
 use crate::incident_text::Cause;
 use crate::inventory::Inventory;
@@ -68,7 +68,7 @@ fn succeed(
         inventory.live_report(successor).and_then(|report| report.called_off(name, plan.origin()));
     let (because, cause) = called_off
         .map(|why| Cause::CalledOff { why: bounded_text(why) })
-        .or_else(|| cause(state, inventory, name, spec, plan))
+        .or_else(|| cause(state, inventory, name, spec, plan, successor))
         .map_or_else(Default::default, |cause| stored(state.version, cause));
     let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
     Some((order(state, inventory, name, spec, Some(successor)), reason))
@@ -80,6 +80,7 @@ fn cause(
     name: &Name,
     spec: &EndpointSpec,
     plan: &Plan,
+    successor: NodeId,
 ) -> Option<Cause> {
     let old = plan.seats.first()?.node;
     let node = state.name_of(old);
@@ -98,9 +99,17 @@ fn cause(
             Cause::DiskFull { node }
         }
         None => {
-            let of_page =
-                inventory.live_report(old).and_then(|report| pages::planner::cause(state, report, name));
-            of_page.unwrap_or(Cause::LeaseEnded { node })
+            let of_report = inventory.live_report(old).and_then(|report| {
+                database::planner::cause(state, report, name)
+                    .or_else(|| pages::planner::cause(state, report, name))
+            });
+            let is_return =
+                state.home_of(name) == Some(successor) && state.hindrance(name, successor).is_none();
+            of_report.unwrap_or(if is_return {
+                Cause::Returned { node: state.name_of(successor) }
+            } else {
+                Cause::LeaseEnded { node }
+            })
         }
     })
 }

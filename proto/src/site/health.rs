@@ -148,6 +148,11 @@ impl Health {
         }
     }
 
+    /// The last restart was not carried out, so the back-off does not grow.
+    pub const fn skip_restart(&mut self) {
+        self.restarts.attempts = self.restarts.attempts.saturating_sub(1);
+    }
+
     #[must_use]
     pub fn verdict(&self, now: Instant) -> Verdict {
         match &self.state {

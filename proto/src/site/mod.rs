@@ -5,6 +5,7 @@
 
 pub mod aliases;
 pub mod bans;
+mod charter;
 pub mod dns;
 mod driver;
 pub mod floating_ip;
@@ -19,6 +20,7 @@ pub mod tokens;
 pub mod values;
 mod watch;
 
+pub use charter::MembershipPolicy;
 pub use driver::Driver;
 pub use holding::HoldingText;
 pub use ports::Ports;
@@ -42,6 +44,7 @@ use crate::features::integrity::spec::IntegrityPolicy;
 use crate::features::notify::heartbeat::Heartbeat;
 use crate::features::notify::spec::Channel;
 use crate::features::pages::spec::PagesSpec;
+use crate::features::placement::spec::Placement;
 use crate::features::rebuild::spec::RebuildPolicy;
 use crate::features::release::spec::ReleaseSpec;
 use crate::features::status_page::spec::StatusPageSpec;
@@ -105,6 +108,9 @@ pub struct Site {
     /// `None` if each server has the tokens.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tokens: Option<Box<tokens::Tokens>>,
+    /// By endpoint. One without an entry has the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placement: BTreeMap<Name, Placement>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -141,49 +147,6 @@ pub struct EndpointSpec {
     pub aliases: Vec<Alias>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub lease_mode: lease_mode::LeaseMode,
-}
-
-/// The membership policy: the changes that may happen without an operator. Signed as part of the site.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MembershipPolicy {
-    /// How long a voter may be unreachable before it loses its vote; 0 = for ever.
-    pub demote_after_ms: u32,
-    /// How long it must be reachable and caught up to get its vote back.
-    pub promote_after_ms: u32,
-    /// Automatic changes never leave fewer voters than this.
-    pub voters_min: u8,
-    /// Whether, of exactly two voters, the holder may go on alone when the other one is lost.
-    pub pair: bool,
-    /// Whether the mesh may demote and isolate a node without an operator.
-    pub isolate: bool,
-    /// The endpoint whose DNS record is the third vote of exactly two voters. It replaces `pair`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub tiebreaker: Option<Name>,
-    /// See [`MembershipPolicy::isolate_after`].
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub isolate_after_ms: Option<u32>,
-}
-
-impl MembershipPolicy {
-    /// How long after a server's first flood a flood isolates it. Until then it is only in quarantine.
-    #[must_use]
-    pub fn isolate_after(&self) -> crate::time::Span {
-        crate::time::Span::from_ms(self.isolate_after_ms.unwrap_or(600_000).into())
-    }
-}
-
-impl Default for MembershipPolicy {
-    fn default() -> Self {
-        Self {
-            demote_after_ms: 600_000,
-            promote_after_ms: 30_000,
-            voters_min: 3,
-            pair: true,
-            isolate: true,
-            tiebreaker: None,
-            isolate_after_ms: None,
-        }
-    }
 }
 
 /// A validation error in a site. A mesh of version 1 stores the texts, so those that it can produce never
@@ -243,7 +206,7 @@ impl Site {
         self.check_fence_tokens(&mut report_error);
         self.tokens.iter().for_each(|tokens| tokens.check(self, &mut report_error));
         features::certificates::spec::check(&self.certificates, &mut report_error);
-        features::database::spec::check(&self.databases, &self.endpoints, &mut report_error);
+        features::database::spec::check(self, &mut report_error);
         features::files::spec::check(self, version, &mut report_error);
         features::backup::spec::check(self, version, &mut report_error);
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
@@ -254,8 +217,9 @@ impl Site {
         self.status.iter().for_each(|spec| spec.check(self, &mut report_error));
         self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
         features::pages::spec::check(self, &mut report_error);
+        features::placement::spec::check(self, &mut report_error);
         features::notify::heartbeat::check(self, &mut report_error);
-        features::jobs::spec::check(self, &mut report_error);
+        features::jobs::spec::check(self, version, &mut report_error);
         features::release::check::check(self, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));

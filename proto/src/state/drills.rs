@@ -43,6 +43,10 @@ impl State {
                 self.move_to_front(index, endpoint, to)?;
                 self.note(index, &kind, unix_ms, IncidentText::DrillBack { to: self.name_of(to) });
             }
+            Drill::Price(ms) => {
+                self.check_drilled(&kind)?;
+                self.record_price(endpoint, ms);
+            }
             Drill::Over(result) => {
                 self.check_drilled(&kind)?;
                 self.close(&kind, unix_ms, IncidentText::DrillResult { text: bounded_text(&result) });

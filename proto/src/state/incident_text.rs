@@ -378,6 +378,11 @@ sentences! {
         // Takeovers.
         PageFailed { node: String, what: String } = "on {node}, {what}";
         CalledOff { why: String } = "the move was called off: {why}";
+        Returned { node: String } = "its home {node} is well again";
+        DatabaseFailed { database: Name, node: String } = "the database {database} failed on {node}";
+
+        // Voter changes.
+        HolderSuffices = "a server is lost, and the holder is to go on if a second one is";
     }
 }
 

@@ -16,6 +16,7 @@ mod incident_table;
 pub mod incident_text;
 mod invitations;
 mod isolations;
+mod last_server;
 mod members;
 pub mod memory;
 mod needed_files;
@@ -51,6 +52,7 @@ use crate::features::files::brake::FilesRequest;
 use crate::features::firewall::FirewallTrial;
 use crate::features::integrity::comparison::Baselines;
 use crate::features::notify::Marks;
+use crate::features::placement::Moves;
 use crate::features::rebuild::Rebuild;
 use crate::features::release::Releases;
 use crate::genesis::Genesis;
@@ -143,6 +145,9 @@ pub struct State {
     /// By endpoint: the log index of the last move that its holder may not call off.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forced_moves: BTreeMap<Name, u64>,
+    /// By endpoint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moves: BTreeMap<Name, Moves>,
 }
 
 /// One version of the site.
@@ -203,6 +208,7 @@ impl State {
             releases: Releases::default(),
             quarantines: BTreeMap::new(),
             forced_moves: BTreeMap::new(),
+            moves: BTreeMap::new(),
         }
     }
 

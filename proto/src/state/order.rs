@@ -121,6 +121,8 @@ pub enum Drill {
     Back(NodeId),
     /// End the drill with this result.
     Over(String),
+    /// A move has taken so many milliseconds.
+    Price(u32),
 }
 
 impl Act {

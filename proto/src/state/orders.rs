@@ -162,6 +162,7 @@ impl State {
         self.confirm_firewall(&site)?;
         self.adapt_baselines(index, &site);
         self.adapt_releases(&site);
+        self.adapt_moves(&site);
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.forced_moves.retain(|name, _| site.endpoints.contains_key(name));
@@ -230,6 +231,7 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         self.move_to_front(index, endpoint, to)?;
+        self.record_move(endpoint, to, true);
         let ordered = IncidentText::Ordered { by: by.name.clone(), to: self.name_of(to) };
         self.note(index, &IncidentKind::Move(endpoint.clone()), unix_ms, ordered.clone());
         // An explicit move ends an interrupted drill.

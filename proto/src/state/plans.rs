@@ -50,6 +50,9 @@ impl State {
         let plan = Plan { index, lease_ms, seats, renews };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;
         let moved = self.check_reason(endpoint, &plan.seats, reason)?;
+        if let Some(holder) = plan.seats.first().filter(|_| moved.is_some()) {
+            self.record_move(endpoint, holder.node, false);
+        }
         self.plans.insert(endpoint.clone(), plan);
         if let Some(moved) = moved {
             let kind = IncidentKind::Move(endpoint.clone());

@@ -8,6 +8,7 @@ use crate::id::NodeId;
 use crate::incident::IncidentKind;
 use crate::incident_text::{Cause, IncidentText};
 use crate::limits::{CAUGHT_UP_ENTRIES, PATIENCE};
+use crate::marks::Mark;
 use crate::reason::{Reason, Refusal};
 use crate::report::{Reach, Report};
 use crate::sign::Signed;
@@ -31,6 +32,9 @@ impl State {
         let confirmations: Vec<Confirmation> = reports.values().map(Report::confirmation).collect();
         let next = self.config.next(index, change, &confirmations);
         self.config = next.map_err(|why| Reason::VotersUnsettled { why })?;
+        if self.config.voters.len() == 1 && self.three_voters().is_some() {
+            Mark::VotesAlone.hit();
+        }
         let changed = match change {
             Change::Add(node) => IncidentText::VotesNow { node: self.name_of(node), cause },
             Change::Remove(node) => IncidentText::VotesNoMore { node: self.name_of(node), cause },
@@ -57,6 +61,7 @@ impl State {
         }
         match change {
             Change::Remove(node) if !self.wants_vote(node) => Ok(()),
+            Change::Remove(node) if self.next_to_leave_holder(reports) == Some(node) => Ok(()),
             Change::Remove(node) => {
                 let silent = |reach: &Reach| {
                     charter.demote_after_ms > 0 && reach.heard_ms_ago >= charter.demote_after_ms

@@ -275,7 +275,7 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 150] {
     )
 }
 
-fn causes() -> [(&'static str, Cause); 18] {
+fn causes() -> [(&'static str, Cause); 21] {
     every!(Cause:
         Said { text: text() };
         Isolated { node: text() };
@@ -295,6 +295,9 @@ fn causes() -> [(&'static str, Cause); 18] {
         DiskFull { node: text() };
         PageFailed { node: text(), what: text() };
         CalledOff { why: text() };
+        Returned { node: text() };
+        DatabaseFailed { database: name("a"), node: text() };
+        HolderSuffices;
     )
 }
 

@@ -48,8 +48,8 @@ fn acts() -> [(&'static str, Act); 28] {
     )
 }
 
-fn drills() -> [(&'static str, Drill); 3] {
-    every!(Drill: There(NodeId(300)); Back(NodeId(1)); Over("visitors waited 20 ms".into());)
+fn drills() -> [(&'static str, Drill); 4] {
+    every!(Drill: There(NodeId(300)); Back(NodeId(1)); Over("visitors waited 20 ms".into()); Price(300);)
 }
 
 fn recovery() -> Recovery {

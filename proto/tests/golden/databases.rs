@@ -68,7 +68,9 @@ pub(crate) fn add(samples: &mut Samples) {
         alone: Alone::Wait,
         patience_ms: 2_000,
         endpoint: Some(name("www")),
+        is_direct: false,
     };
+    samples.add("database::DatabaseSpec::is_direct", DatabaseSpec { is_direct: true, ..spec.clone() }, LIMIT);
     let record = Record {
         revision: 253,
         epoch: 252,
@@ -118,6 +120,7 @@ pub(crate) fn add(samples: &mut Samples) {
         LIMIT,
     );
     let route = table().routes[&6432].clone();
+    samples.add("relay::RelayRoute::is_published", RelayRoute { is_published: true, ..route.clone() }, LIMIT);
     samples.add("relay::Access", route.target.clone().unwrap().access, LIMIT);
     samples.add("relay::Access::keeps_sessions", Access { keeps_sessions: true, ..Access::default() }, LIMIT);
     samples.add("database::Survey", SURVEY, LIMIT);
@@ -135,6 +138,7 @@ fn table() -> RelayTable {
         cancels: false,
         copies: [NodeId(2)].into(),
         keeps_sessions: false,
+        only_from: None,
     };
     let route = RelayRoute {
         engine: Engine::MariaDb,
@@ -142,6 +146,7 @@ fn table() -> RelayTable {
         epoch: 252,
         target: Some(Target { port: 5432, pid: 300, access }),
         network: None,
+        is_published: false,
     };
     RelayTable { peers: [(NodeId(2), Some(contact))].into(), routes: [(6432, route)].into() }
 }

@@ -11,7 +11,11 @@ use crate::sample::{Samples, every};
 use crate::{hosts, reports};
 
 pub(crate) fn add(samples: &mut Samples) {
-    samples.add_all("jobs::JobTarget", every!(JobTarget: Unit("u".into()); Container("c".into());), LIMIT);
+    samples.add_all(
+        "jobs::JobTarget",
+        every!(JobTarget: Unit("u".into()); Container("c".into()); Check;),
+        LIMIT,
+    );
     let job = Job { endpoint: name("www"), target: JobTarget::Unit("u".into()) };
     samples.add("jobs::Job", job.clone(), LIMIT);
     let service = Service { job: Some(job), ..Service::new(name("a"), Check::Tcp { port: 300 }) };

@@ -31,6 +31,7 @@ mod moves;
 mod notify;
 mod pages;
 mod parts;
+mod placement;
 mod release;
 mod releases;
 mod reports;
@@ -75,6 +76,7 @@ pub(crate) fn all() -> Samples {
     hostile::add(&mut samples);
     lengths::add(&mut samples);
     moves::add(&mut samples);
+    placement::add(&mut samples);
     samples
 }
 

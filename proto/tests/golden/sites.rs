@@ -119,6 +119,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
 fn charter() -> MembershipPolicy {
     MembershipPolicy {
         isolate_after_ms: None,
+        last_server: false,
         demote_after_ms: 600_000,
         promote_after_ms: 30_000,
         voters_min: 3,
@@ -155,6 +156,7 @@ const fn watch() -> Watch {
 pub(crate) fn site() -> Site {
     Site {
         tokens: None,
+        placement: Default::default(),
         services: services().into_iter().map(|service| (service.name.clone(), service)).collect(),
         endpoints: BTreeMap::from_iter([name("www"), name("dns")].into_iter().zip(endpoints())),
         charter: charter(),

@@ -76,6 +76,7 @@ fn state() -> State {
         releases: Default::default(),
         quarantines: BTreeMap::new(),
         forced_moves: BTreeMap::new(),
+        moves: BTreeMap::new(),
         files: BTreeMap::new(),
     }
 }

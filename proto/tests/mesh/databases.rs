@@ -163,6 +163,7 @@ pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
         alone: Alone::Write,
         patience_ms: 2_000,
         endpoint: Some(www()),
+        is_direct: false,
     };
     state.site.databases.insert(name(), spec);
     world.order(Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() });

@@ -98,7 +98,7 @@ fn a_restarted_agent_takes_up_its_permit() {
 }
 
 /// The application runs only on the holder.
-fn cold() -> (World, NodeId, NodeId) {
+pub(crate) fn cold() -> (World, NodeId, NodeId) {
     let (mut world, holder, successor) = running();
     let job = Job { endpoint: www(), target: JobTarget::Unit("app.service".into()) };
     change_site(&mut world, |site| {

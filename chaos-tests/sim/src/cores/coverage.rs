@@ -14,8 +14,9 @@ const KEPT: &[u64] = &[3, 6, 8, 10, 20, 260, 1, 7];
 /// The seeds after which the search gives up.
 const SEEDS: u64 = 500;
 const LASTS: Duration = Duration::from_secs(600);
-/// `trials` reaches the first of these, and the runs with rollbacks, restarts and a liar the others.
-const ELSEWHERE: [Mark; 4] = [Mark::BlamedNetwork, Mark::Rejoined, Mark::KeptForRestart, Mark::Quarantined];
+/// `trials` reaches the first of these, and the runs with rollbacks, restarts, a last server and a liar the others.
+const ELSEWHERE: [Mark; 5] =
+    [Mark::BlamedNetwork, Mark::Rejoined, Mark::KeptForRestart, Mark::VotesAlone, Mark::Quarantined];
 
 /// Runs seeds until everything is covered. Calls `progress` with each seed and all that its run has covered, and returns the seeds
 /// that added something. Marks count for the whole process, so other threads may cover some.

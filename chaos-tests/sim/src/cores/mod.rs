@@ -111,6 +111,15 @@ pub fn run_with_restarts(seed: u64, lasts: Duration) -> Printed {
     play_in(world, seed, lasts)
 }
 
+/// Runs one seed in which only the holder votes while a server is lost. `None` unless its mesh has three.
+#[must_use]
+pub fn run_with_last_server(seed: u64, lasts: Duration) -> Option<Printed> {
+    let mut world = Some(World::new(seed, StepLog::default())).filter(|world| world.plan.nodes == 3)?;
+    world.has_last_server = true;
+    world.plan.faults.extend([Fault::Stop(Stop::PowerLoss), Fault::Cut(Shape::One)].repeat(4));
+    Some(play_in(world, seed, lasts))
+}
+
 fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
     let begun = cpu_ms();
     let lasts_ns = u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX);

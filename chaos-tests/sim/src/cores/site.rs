@@ -20,6 +20,14 @@ const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(19
 impl World {
     /// The command that adds the run's features, if the site lacks them and can have them.
     pub(super) fn add_features(&self) -> Option<Act> {
+        if self.has_last_server
+            && self.state.version == MeshVersion::NEWEST
+            && !self.state.site.charter.last_server
+        {
+            let mut site = self.state.site.clone();
+            site.charter.last_server = true;
+            return Some(self.replace_site(site));
+        }
         if self.state.version < HAS_ALL || self.features.are_in(&self.state.site) {
             return None;
         }

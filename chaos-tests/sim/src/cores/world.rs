@@ -51,6 +51,8 @@ pub struct World {
     pub checker: Checker,
     /// Whether a restart prolongs the leases, instead of handing them over.
     pub(super) restarts_keep_leases: bool,
+    /// Whether the site gets rule P19.
+    pub(super) has_last_server: bool,
     /// Faults injected so far.
     pub injected: FaultCounts,
     /// Active faults and their end times.
@@ -181,6 +183,7 @@ impl World {
             state,
             checker: Checker::new(step_log),
             restarts_keep_leases: false,
+            has_last_server: false,
             injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
             once_rejected: BTreeSet::new(),

@@ -51,6 +51,12 @@ pub fn search(
     Ok(totals)
 }
 
+/// Why the run of this seed fails for an application without the relay, if it does.
+#[must_use]
+pub fn without_relay(seed: u64, engine: Engine, defect: Option<Defect>) -> Option<String> {
+    World::new(Rng::new(seed), engine, Rules::SOUND, &mut Totals::default()).without_relay().run(defect).err()
+}
+
 /// Why the run of this seed fails with a defect, if it does.
 #[must_use]
 pub fn provoke(seed: u64, engine: Engine, defect: Defect) -> Option<String> {

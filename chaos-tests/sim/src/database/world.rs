@@ -35,6 +35,8 @@ pub(super) struct World<'t> {
     is_faulty: bool,
     engine: Engine,
     alone: Alone,
+    /// Whether the application needs no relay, and so writes wherever it can.
+    is_direct: bool,
     hosts: Vec<Host>,
     /// Every version of the record.
     log: Vec<Record>,
@@ -103,6 +105,7 @@ impl<'t> World<'t> {
             engine,
             rules,
             defect: None,
+            is_direct: false,
             totals,
             now: Instant::ZERO,
             is_faulty: false,
@@ -116,6 +119,10 @@ impl<'t> World<'t> {
             newest: Default::default(),
             was_restored: false,
         }
+    }
+
+    pub(super) fn without_relay(self) -> Self {
+        Self { is_direct: true, alone: Alone::Write, ..self }
     }
 
     pub(super) fn run(mut self, defect: Option<Defect>) -> Result<(), String> {
@@ -250,6 +257,7 @@ impl<'t> World<'t> {
             first: None,
             voters: 3,
             holder: Some(self.holder),
+            is_direct: self.is_direct,
             peers: &peers,
             local: &host.postgres.observe(self.engine),
         });
@@ -380,16 +388,20 @@ impl<'t> World<'t> {
         }
     }
 
-    /// Clients write and read wherever a relay lets them.
+    /// Clients write and read wherever a relay lets them, or without one wherever the database does.
     fn serve(&mut self, at: usize) -> Result<(), String> {
         let host = &mut self.hosts[at];
-        let epoch = host.open.1;
+        // Without the relay, it does not matter which record the agent has.
+        let marker = host.postgres.disk.as_ref().and_then(|disk| disk.marker).filter(|_| self.is_direct);
+        let epoch = marker.map_or(host.open.1, |marker| marker.epoch);
         if let (Process::Primary(primary), Some(disk)) = (&mut host.postgres.process, &host.postgres.disk) {
             primary.waits |= disk.awaited != Some(Awaited::NOBODY) && self.rng.chance(50_000);
             primary.waits &=
                 self.defect != Some(Defect::WaitTimesOut) || primary.pending.len() < TIMES_OUT_AFTER;
         }
-        let is_open = host.access(epoch).keeps(Client::Application, host.id);
+        let is_writable = matches!(host.postgres.process, Process::Primary(_));
+        let is_open =
+            host.access(epoch).keeps(Client::Application, host.id) || (self.is_direct && is_writable);
         if is_open && self.rng.chance(if self.is_faulty { 600_000 } else { 50_000 }) {
             self.numbers += 1;
             host.postgres.write(self.numbers);

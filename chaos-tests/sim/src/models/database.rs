@@ -263,6 +263,7 @@ impl Postgres {
             first: self.roles.first,
             voters: state.config.voters.len(),
             holder: self.roles.holder,
+            is_direct: spec.is_direct,
             peers: &self.peers,
             local: &self.observe(),
         });

@@ -45,5 +45,6 @@ pub(crate) fn database(servers: &[NodeId], alone: Alone) -> DatabaseSpec {
         alone,
         patience_ms: 2_000,
         endpoint: Some(www()),
+        is_direct: false,
     }
 }

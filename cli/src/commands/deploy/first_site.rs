@@ -56,7 +56,7 @@ pub(super) fn without_effects(site: &Site) -> Site {
     watch.ports.truncate(FIREWALL_RULES_MAX);
     Site {
         services: site.services.iter().filter_map(watched).collect(),
-        charter: MembershipPolicy { tiebreaker: None, ..site.charter.clone() },
+        charter: MembershipPolicy { tiebreaker: None, last_server: false, ..site.charter.clone() },
         guard: site.guard.clone(),
         integrity: site.integrity.clone(),
         watch,

@@ -22,8 +22,10 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<DatabaseSpec> {
     let patience =
         table.get("patience").and_then(|value| value.ms(DATABASE_PATIENCE_MS_MIN..=PATIENCE_MS_MAX, "2s"));
     let endpoint: Option<Name> = table.get("endpoint").and_then(|value| value.parse("name", "\"www\""));
+    let is_direct = table.get("relay").and_then(|value| value.flag()) == Some(false);
     table.finish();
     Some(DatabaseSpec {
+        is_direct,
         on: on?,
         installation: installation?,
         port: port.unwrap_or(PORT_DEFAULT),
@@ -86,6 +88,9 @@ pub(crate) fn write(name: &Name, spec: &DatabaseSpec) -> String {
     lines.set("on", names(spec.on.iter()));
     keys_of(&spec.installation).iter().for_each(|(key, value)| lines.set(key, value));
     lines.set("port", spec.port);
+    if spec.is_direct {
+        lines.set("relay", false);
+    }
     lines.set("alone", quoted(spec.alone.as_str()));
     lines.set("patience", quoted(&ms_text(spec.patience_ms)));
     spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));

@@ -3,7 +3,6 @@
 use crate::files::document::{Table, ms_text};
 use crate::files::site_file::toml_text::{Lines, key, list, names, quoted};
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::limits::FILES_EVERY_MS;
 use stead_proto::site::Site;
@@ -84,7 +83,7 @@ fn read_mirror(table: &Table<'_>, site: &Site) -> Option<FilesKind> {
             "the application must be stopped on the standbys. Give its service run = \"holder\", or write `path` instead",
         );
     }
-    let has_container = site.jobs_of(&endpoint).any(|(_, job)| matches!(job, JobTarget::Container(_)));
+    let has_container = site.containers_of(&endpoint).next().is_some();
     let owners = owners.unwrap_or(if has_container { Owners::Numbers } else { Owners::Names });
     Some(FilesKind::Mirror(Mirror { endpoint, exclude, owners }))
 }

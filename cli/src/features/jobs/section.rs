@@ -31,6 +31,7 @@ pub(crate) fn read(table: &Table<'_>, endpoints: &BTreeMap<Name, EndpointSpec>) 
             JobTarget::Unit(if unit.contains('.') { unit.into() } else { format!("{unit}.service") })
         }
         (None, Some(container)) => JobTarget::Container(container.text()?.into()),
+        (None, None) if table.get("check").is_some() => JobTarget::Check,
         (Some(_), Some(_)) | (None, None) => {
             run?.complain(
                 "needs exactly one of `unit` and `container`; write for example unit = \"worker.service\"",
@@ -47,7 +48,7 @@ pub(crate) fn read(table: &Table<'_>, endpoints: &BTreeMap<Name, EndpointSpec>) 
 /// A service whose check is that the job runs.
 pub(crate) fn without_check(name: Name, job: &Job) -> Service {
     let command = match &job.target {
-        JobTarget::Unit(unit) => ["/bin/systemctl", "is-active", "--", unit],
+        JobTarget::Unit(_) | JobTarget::Check => ["/bin/systemctl", "is-active", "--", job.target.name()],
         JobTarget::Container(name) => [
             "/bin/sh",
             "-c",
@@ -68,6 +69,7 @@ pub(crate) fn write(lines: &mut Lines, Job { endpoint, target }: &Job) {
     match target {
         JobTarget::Unit(unit) => lines.set("unit", quoted(unit)),
         JobTarget::Container(name) => lines.set("container", quoted(name)),
+        JobTarget::Check => {}
     }
     lines.set("endpoint", quoted(endpoint.as_str()));
 }

@@ -25,6 +25,7 @@ pub(super) fn read(table: Table<'_>) -> MembershipPolicy {
     if let Some(isolate) = table.get("isolate").and_then(|value| value.flag()) {
         charter.isolate = isolate;
     }
+    charter.last_server = table.get("last_server").and_then(|value| value.flag()).unwrap_or(false);
     charter.isolate_after_ms = time("isolate_after");
     charter.tiebreaker = table.get("tiebreaker").and_then(|value| value.parse("name", "\"www\""));
     table.finish();
@@ -38,6 +39,9 @@ pub(super) fn write(charter: &MembershipPolicy) -> String {
     lines.set("voters_min", charter.voters_min);
     lines.set("pair", charter.pair);
     lines.set("isolate", charter.isolate);
+    if charter.last_server {
+        lines.set("last_server", true);
+    }
     if let Some(ms) = charter.isolate_after_ms {
         lines.set("isolate_after", quoted(&ms_text(ms)));
     }

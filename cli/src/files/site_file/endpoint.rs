@@ -7,6 +7,7 @@ use crate::files::document::{Table, Value, ms_text};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 use stead_node::floating::{PROVIDERS, REGIONS, is_identifier};
+use stead_proto::features::placement::spec::Placement;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
 use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
@@ -224,8 +225,9 @@ fn profile(value: &Value<'_>) -> Option<(u32, LeaseMode)> {
     known
 }
 
-pub(crate) fn write(name: &Name, spec: &EndpointSpec) -> String {
+pub(crate) fn write(name: &Name, spec: &EndpointSpec, placement: Option<&Placement>) -> String {
     let mut lines = Lines::under(&format!("[endpoint.{}]", key(name)));
+    placement.iter().for_each(|it| crate::features::placement::section::write(&mut lines, it));
     if !matches!(spec.driver, Driver::Dns(_) | Driver::Tunnel(_)) {
         lines.set("address", quoted(&spec.address.to_string()));
     }

@@ -21,7 +21,7 @@ pub use write::write;
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use crate::features::{
     abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
-    rebuild, release, status_page,
+    placement, rebuild, release, status_page,
 };
 use std::path::Path;
 use stead_proto::codec::versions::MeshVersion;
@@ -98,6 +98,8 @@ impl SiteFile {
         let mut site = Site::default();
         for (place, (name, value)) in root.named_tables("endpoint").into_iter().enumerate() {
             if let Some((name, table)) = named(name, &value) {
+                site.placement
+                    .extend(placement::section::read(&table).map(|placement| (name.clone(), placement)));
                 site.endpoints.insert(name, endpoint::read(place, table));
             }
         }
@@ -202,6 +204,11 @@ impl SiteFile {
         let preferred = endpoints.flat_map(|(name, spec)| {
             spec.prefer.iter().map(move |node| (format!("endpoint.{name}.prefer"), node))
         });
+        let homes = self
+            .site
+            .endpoints
+            .keys()
+            .filter_map(|name| Some((format!("endpoint.{name}.home"), &self.site.home_of(name)?.server)));
         let fencing =
             self.site.fence.iter().flat_map(|fence| &fence.by).map(|node| ("fence.by".into(), node));
         let databases =
@@ -212,6 +219,7 @@ impl SiteFile {
         let rebuilt = self.site.rebuild.iter().flat_map(|policy| policy.sources.keys());
         let data = databases.chain(files).chain(backups);
         preferred
+            .chain(homes)
             .chain(fencing)
             .chain(self.site.tokens.iter().map(|tokens| ("tokens.on".into(), &tokens.on)))
             .chain(

@@ -12,7 +12,9 @@ use stead_proto::site::Site;
 #[must_use]
 pub fn write(site: &Site) -> String {
     let mut sections: Vec<String> = site.services.values().map(service::write).collect();
-    sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint::write(name, spec)));
+    sections.extend(
+        site.endpoints.iter().map(|(name, spec)| endpoint::write(name, spec, site.placement.get(name))),
+    );
     sections.extend(site.pages.iter().map(|(name, spec)| pages::section::write(name, spec)));
     sections.extend(site.certificates.iter().map(|(name, spec)| certificates::section::write(name, spec)));
     sections.extend(site.databases.iter().map(|(name, spec)| database::section::write(name, spec)));

@@ -18,11 +18,11 @@ pub(crate) use servers::after_isolation;
 use crate::agreement::Agreement;
 use crate::features::{
     absence, access, backup, certificates, database, fence, files, firewall, forwarding, jobs, notify, pages,
-    rebuild, release,
+    placement, rebuild, release,
 };
 use crate::json::{Finding, Mesh};
 
-const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 22] = [
+const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 23] = [
     endpoints::findings,
     servers::findings,
     floods::findings,
@@ -43,6 +43,7 @@ const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 22] = [
     jobs::findings::findings,
     notify::findings::findings,
     pages::findings::findings,
+    placement::findings::findings,
     rebuild::findings::findings,
     release::findings::findings,
 ];

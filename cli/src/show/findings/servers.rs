@@ -151,6 +151,12 @@ fn vote(mesh: &Mesh, node: &Node) -> Option<Finding> {
     if !is_due || mesh.voters >= 3 {
         return None;
     }
+    if mesh.voters == 1 && mesh.nodes.iter().any(|other| other.opinion == Opinion::Silent) {
+        let text = format!(
+            "{name} has no vote while another server is lost. The site survives its loss, but not that of the one server that votes."
+        );
+        return Some(Fault.finding(Kind::Vote, text));
+    }
     let text = format!(
         "{name} has no vote yet, so the site may not survive the loss of a server. It votes once it has been up to date for \
          `promote_after`, which is 30 s by default."

@@ -61,6 +61,8 @@ impl Prober for Services {
     async fn probe(&mut self, services: Vec<Service>, site: &Site) -> Result<(), ServiceError> {
         self.set_endpoint_ports(EndpointPorts::of(site));
         self.set_cheap_to_move(site.services_that_move_cheaply());
+        let started_once = site.endpoints.iter().filter(|(name, _)| site.starts_once(name));
+        self.set_left_to_operator(started_once.flat_map(|(_, spec)| spec.services.clone()).collect());
         self.replace(services).await
     }
 

@@ -1,5 +1,6 @@
 //! The loop of one database on this server: look at it, let the keeper decide, publish, act.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,8 +23,10 @@ use super::error::Error;
 use super::inputs::Inputs;
 use super::password::Password;
 use super::peers::Peers;
+use super::stops::Stops;
 use crate::base::clock;
 use crate::features::Context;
+use crate::host::containers::Inspected;
 use crate::log_events;
 
 /// A crash is noticed after half of this, on average.
@@ -42,6 +45,8 @@ pub(super) struct Shared {
     /// What the relay has said last, without its number of sessions.
     pub(super) activity: watch::Receiver<RelayActivity>,
     pub(super) is_shutting_down: watch::Receiver<bool>,
+    /// The endpoints that this server holds.
+    pub(super) held: watch::Receiver<BTreeSet<Name>>,
     pub(super) updates: mpsc::Sender<Update>,
 }
 
@@ -50,6 +55,8 @@ pub(super) struct Update {
     pub(super) seen: DatabaseSeen,
     /// With the epoch for which it was decided.
     pub(super) target: Option<(u64, Target)>,
+    /// Whether its container may publish a port. Otherwise the relay also serves an application that has not left it yet.
+    pub(super) is_published: bool,
     /// Dropped once the relay has been told.
     pub(super) applied: oneshot::Sender<()>,
 }
@@ -59,6 +66,7 @@ struct Keeping {
     shared: Shared,
     name: Name,
     confirmed: ConfirmedFile,
+    is_published: bool,
     /// For the log.
     last: (Stage, Option<Problem>),
     /// The last setting for the log that backups fetch, and when it was applied.
@@ -68,14 +76,27 @@ struct Keeping {
 /// Ends when the database, or this server's copy, leaves the site.
 pub(super) async fn run(context: Context, shared: Shared, name: Name) {
     let confirmed = ConfirmedFile::load(context.data_dir.join(format!("database-{name}.confirmed")));
-    let mut keeping = Keeping { context, shared, name, confirmed, last: Default::default(), log_kept: None };
+    let mut keeping = Keeping {
+        context,
+        shared,
+        name,
+        confirmed,
+        last: Default::default(),
+        log_kept: None,
+        is_published: true,
+    };
     while let Some((state, spec)) = keeping.spec() {
+        if let Some(bridged) = spec.installation.bridged() {
+            keeping.is_published =
+                Inspected::of(&bridged.container).await.map_or(true, |container| container.publishes_ports());
+        }
         let (me, password) = (&keeping.context.me, &keeping.shared.password);
         match Installed::find(&spec, state.cluster, *me, password.clone()).await {
             Ok(installed) => keeping.keep(installed, &spec).await,
             Err(error) => {
-                let seen =
+                let mut seen =
                     DatabaseSeen::not_found(*me, state.databases.get(&keeping.name), &error.to_string());
+                seen.request.take_if(|_| spec.is_direct && keeping.holder(&state, &spec) == Some(*me));
                 keeping.publish(seen, None).await;
                 sleep(FIND_EVERY).await;
             }
@@ -93,7 +114,7 @@ impl Keeping {
     /// Runs until the settings change.
     async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
         let mut keeper = Keeper::new(crate::base::random::number(), self.confirmed.last, Rules::SOUND);
-        let (mut is_primary, mut restricted) = (false, None);
+        let (mut is_primary, mut restricted, mut stops) = (false, None, Stops::default());
         loop {
             let mut local = installed.observe().await;
             local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
@@ -109,6 +130,7 @@ impl Keeping {
             is_primary = record.is_some();
             block_in_place(|| self.confirmed.store(keeper.confirmed()));
             self.publish(seen.clone(), target).await;
+            let action = stops.filter(spec, is_primary, seen.stage, action).await;
             let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
             if !matches!(seen.stage, Stage::Primary | Stage::Following) {
                 // A rewind or a new copy drops it.
@@ -170,8 +192,15 @@ impl Keeping {
         }
     }
 
+    /// The log names the next holder as soon as a move is ordered. Without the relay, the jobs here need the primary until they have ended.
+    fn holder(&self, state: &State, spec: &DatabaseSpec) -> Option<NodeId> {
+        let is_held = spec.endpoint.as_ref().is_some_and(|name| self.shared.held.borrow().contains(name));
+        if spec.is_direct && is_held { Some(self.context.me) } else { state.database_holder(&self.name) }
+    }
+
     fn decide(&mut self, keeper: &mut Keeper, state: &State, spec: &DatabaseSpec, local: &Local) -> Step {
         let (name, connected) = (&self.name, self.shared.activity.borrow_and_update().connected.clone());
+        let holder = self.holder(state, spec);
         let all = self.shared.peers.borrow_and_update();
         let seen = |node: NodeId| Some((node, all.get(&node)?.seen.as_ref()?.copies.get(name)?.clone()));
         keeper.step(&Facts {
@@ -186,7 +215,8 @@ impl Keeping {
             quarantined: &state.quarantined(),
             first: state.database_origin(name),
             voters: state.config.voters.len(),
-            holder: state.database_holder(name),
+            holder,
+            is_direct: spec.is_direct,
             peers: &connected.into_iter().filter_map(seen).collect(),
             local,
         })
@@ -237,7 +267,13 @@ impl Keeping {
             tracing::warn!(event = %log_events::DATABASE_PROBLEM, %database, "{}", news.advice(database, &node));
         }
         let (applied, is_applied) = oneshot::channel();
-        if self.shared.updates.send(Update { name: self.name.clone(), seen, target, applied }).await.is_ok() {
+        if self
+            .shared
+            .updates
+            .send(Update { name: self.name.clone(), seen, target, is_published: self.is_published, applied })
+            .await
+            .is_ok()
+        {
             let _ = is_applied.await;
         }
     }

@@ -25,6 +25,7 @@ pub mod relay;
 mod session;
 pub(crate) mod shutdown;
 mod startup;
+mod stops;
 
 pub(crate) use directories::DataDirectories;
 pub(crate) use engine::{dump_command, survey};
@@ -32,7 +33,7 @@ pub(crate) use peers::Peers;
 pub(crate) use postgres::programs_of;
 pub use session::Session;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -79,6 +80,7 @@ struct LocalCopy {
     seen: Option<DatabaseSeen>,
     /// With the epoch for which it was decided.
     target: Option<(u64, Target)>,
+    is_published: bool,
 }
 
 impl Databases {
@@ -88,6 +90,7 @@ impl Databases {
         identity: &Identity,
         peers: watch::Receiver<Peers>,
         is_shutting_down: watch::Receiver<bool>,
+        held: watch::Receiver<BTreeSet<Name>>,
     ) -> Self {
         let (update_sender, updates) = mpsc::channel(DATABASES_MAX);
         let activity = watch::Sender::default();
@@ -99,6 +102,7 @@ impl Databases {
                 peers,
                 activity: activity.subscribe(),
                 is_shutting_down,
+                held,
                 updates: update_sender,
             },
             updates,
@@ -128,6 +132,7 @@ impl Databases {
                 Some(update) = self.updates.recv() => {
                     if let Some(copy) = self.copies.get_mut(&update.name) {
                         (copy.seen, copy.target) = (Some(update.seen), update.target);
+                        copy.is_published = update.is_published;
                     }
                     applied = Some(update.applied);
                 }
@@ -147,7 +152,8 @@ impl Databases {
             if state.database_servers(name).contains(&self.context.me) && !self.copies.contains_key(name) {
                 let task =
                     self.tasks.spawn(keeping::run(self.context.clone(), self.shared.clone(), name.clone()));
-                self.copies.insert(name.clone(), LocalCopy { task, seen: None, target: None });
+                self.copies
+                    .insert(name.clone(), LocalCopy { task, seen: None, target: None, is_published: true });
             }
         }
     }
@@ -190,6 +196,8 @@ impl Databases {
                     epoch: record.epoch,
                     target,
                     network: spec.installation.network(),
+                    is_published: spec.is_direct
+                        && self.copies.get(name).is_none_or(|copy| copy.is_published),
                 },
             ))
         };

@@ -32,6 +32,8 @@ struct Progress {
     stage: Cell<Stage>,
     at: Cell<Instant>,
     ended: Notify,
+    /// The public port, if it leads to the local application, and whether that was closed at the last look.
+    port: Cell<Option<(u16, bool)>>,
 }
 
 /// One open connection.
@@ -59,8 +61,12 @@ impl Connections {
         let visitor = visitor.map(|(address, _)| visitor_of(address));
         visitor.iter().for_each(|visitor| *by_visitor.entry(*visitor).or_default() += 1);
         let number = self.admitted.replace(self.admitted.get() + 1);
-        let progress =
-            Rc::new(Progress { stage: Stage::Silent.into(), at: clock::now().into(), ended: Notify::new() });
+        let progress = Rc::new(Progress {
+            stage: Stage::Silent.into(),
+            at: clock::now().into(),
+            ended: Notify::new(),
+            port: None.into(),
+        });
         self.open.borrow_mut().insert(number, progress.clone());
         Some(Slot { number, all: self.clone(), visitor, progress })
     }
@@ -68,6 +74,19 @@ impl Connections {
     pub(super) fn end_idle(&self, now: Instant) {
         let is_idle = |one: &&Rc<Progress>| now.since(one.at.get()) >= one.stage.get().idle_max();
         self.open.borrow().values().filter(is_idle).for_each(|one| self.end(one));
+    }
+
+    /// Ends those that lead to the local application by a port that is closed for the second time in a row.
+    pub(super) fn end_closed(&self, is_open: impl Fn(u16) -> bool) {
+        let mut closed = BTreeMap::new();
+        for one in self.open.borrow().values() {
+            let Some((port, was_closed)) = one.port.get() else { continue };
+            let is_closed = *closed.entry(port).or_insert_with(|| !is_open(port));
+            one.port.set(Some((port, is_closed)));
+            if was_closed && is_closed {
+                one.ended.notify_one();
+            }
+        }
     }
 
     fn stall(&self, progress: &Rc<Progress>) -> Stall<'_> {
@@ -91,6 +110,10 @@ impl Slot {
     /// Completes when a limit ends the connection.
     pub(super) async fn ended(&self) {
         self.progress.ended.notified().await;
+    }
+
+    pub(super) fn lead_to(&self, port: u16) {
+        self.progress.port.set(Some((port, false)));
     }
 
     pub(super) fn reach(&self, stage: Stage) {
@@ -159,6 +182,16 @@ mod tests {
         for (last, stage) in stages.into_iter().enumerate() {
             all.end_idle(clock::now().after(stage.idle_max()));
             assert_eq!(slots.each_ref().map(is_ended), [0, 1, 2].map(|place| place <= last));
+        }
+    }
+
+    #[test]
+    fn a_connection_to_a_former_holder_ends_although_its_visitor_sends_nothing() {
+        let all = Rc::<Connections>::default();
+        let slots = [80, 443].map(|port| all.admit(None).inspect(|slot| slot.lead_to(port)).unwrap());
+        for has_ended in [false, true] {
+            all.end_closed(|port| port == 80);
+            assert_eq!(slots.each_ref().map(is_ended), [false, has_ended]);
         }
     }
 

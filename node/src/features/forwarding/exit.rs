@@ -52,10 +52,11 @@ async fn deliver(shared: Rc<Shared>, mut stream: Stream, slot: Slot) {
     let connected = Box::pin(timeout(DELIVER_WITHIN, connect(&shared, &mut stream))).await;
     let Ok(Some((mut socket, port))) = connected else { return };
     shared.connections.totals.borrow_mut().received += 1;
+    slot.lead_to(port);
     pipe::run(&mut socket, &mut stream, &slot, || may_write(&shared, port)).await;
 }
 
-fn may_write(shared: &Shared, port: u16) -> bool {
+pub(super) fn may_write(shared: &Shared, port: u16) -> bool {
     shared.table().routes.get(&port).is_some_and(|route| match route.admission {
         Admission::WithLease => shared.leases.holds(port),
         Admission::Open | Admission::Draining => true,

@@ -89,6 +89,7 @@ async fn sweep(shared: Rc<Shared>) {
     loop {
         timer.tick().await;
         shared.connections.end_idle(crate::base::clock::now());
+        shared.connections.end_closed(|port| exit::may_write(&shared, port));
         crate::base::sys::give_back_memory();
     }
 }

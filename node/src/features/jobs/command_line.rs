@@ -28,6 +28,7 @@ impl CommandLine {
     /// `None` if there is no such job, or no answer.
     pub(crate) async fn of(job: &JobTarget) -> Option<Self> {
         match job {
+            JobTarget::Check => None,
             JobTarget::Unit(unit) => {
                 let shown = run("systemctl", ["show", "--value", "--property=ExecStart", "--", unit]).await;
                 Self::of_unit(&shown.ok()?)

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::place::{Place, remove};
 use super::programs::{self, Programs};
+use super::start_once::StartOnce;
 use super::{control, pause};
 use crate::base::systemd::Systemd;
 use crate::base::{clock, program};
@@ -38,11 +39,15 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     };
     let keep_running = async {
         let (mut started, mut due) = (Programs::default(), Instant::now());
+        let mut once = StartOnce::default();
         loop {
             let programs = place.programs();
             if !mark_if_ready(&place)? {
-                started = Programs::default();
+                (started, once) = Default::default();
+            } else if programs.starts_once {
+                once.step(&programs).await;
             } else if programs != started || Instant::now() >= due {
+                once = StartOnce::default();
                 programs.start().await;
                 (started, due) = (programs, Instant::now() + START_EVERY);
             }

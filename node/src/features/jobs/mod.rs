@@ -12,6 +12,7 @@ pub mod if_holder;
 mod pause;
 mod place;
 mod programs;
+mod start_once;
 mod stop_timeouts;
 mod writers;
 
@@ -27,10 +28,11 @@ use std::time::Duration;
 
 use stead_proto::features::jobs::JobsSeen;
 use stead_proto::features::jobs::permits::{Order, Permit};
-use stead_proto::id::Name;
+use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Observation;
 use stead_proto::roster::bounded_text;
 use stead_proto::site::Site;
+use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::watch;
 
@@ -104,7 +106,7 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
         let (state, all) = (context.states.borrow_and_update().clone(), placed.borrow_and_update().clone());
         let mut pause = Duration::MAX;
         if let Some(all) = all {
-            let found = keep_all(root, &state.site, &all, ordered_at.elapsed()).await;
+            let found = keep_all(root, &state, context.me, &all, ordered_at.elapsed()).await;
             for ((endpoint, seen), order) in found.iter().zip(all.values()) {
                 if !seen.is_idle && !matches!(order.permit, Permit::Run(_)) {
                     pause = pause.min((ordered_at.elapsed() / LOOKS_PER_WAIT).clamp(LOOK_SOON, LOOK_EVERY));
@@ -135,11 +137,19 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
 }
 
 /// The orders have not changed for `age`.
-async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced, age: Duration) -> BTreeMap<Name, JobsSeen> {
-    let (mut found, mut markers) = (BTreeMap::new(), BTreeMap::new());
+async fn keep_all(
+    root: &Path,
+    state: &State,
+    me: NodeId,
+    orders: &AllPlaced,
+    age: Duration,
+) -> BTreeMap<Name, JobsSeen> {
+    let (site, mut found, mut markers) = (&state.site, BTreeMap::new(), BTreeMap::new());
     for (endpoint, order) in orders {
         let place = Place::new(root, endpoint.as_str());
-        let (seen, programs) = keep(&place, order, site, endpoint).await;
+        // A sync makes containers anew, and does not start them.
+        let starts_once = site.starts_once(endpoint) && !state.is_installing_release(me);
+        let (seen, programs) = keep(&place, order, site, endpoint, starts_once).await;
         if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {
             programs.kill().await;
         }
@@ -156,7 +166,13 @@ async fn keep_all(root: &Path, site: &Site, orders: &AllPlaced, age: Duration) -
 }
 
 /// Makes the jobs of one endpoint follow the order.
-async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (JobsSeen, Programs) {
+async fn keep(
+    place: &Place,
+    order: &Placed,
+    site: &Site,
+    endpoint: &Name,
+    starts_once: bool,
+) -> (JobsSeen, Programs) {
     let jobs = Vec::from_iter(site.jobs_of(endpoint));
     // A permit that expires during the look could still have started a job.
     let had_permit = place.has_valid_permit();
@@ -171,6 +187,7 @@ async fn keep(place: &Place, order: &Placed, site: &Site, endpoint: &Name) -> (J
         runs.extend(found.run.map(|run| ((*name).clone(), run)));
         problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
     }
+    programs.starts_once = starts_once;
     programs.keep_container_ids(place.programs());
     let steered = steer(place, order.permit, &programs, is_running).await;
     if let Some(failure) = order.failure.clone().or(steered.as_ref().err().map(ToString::to_string)) {

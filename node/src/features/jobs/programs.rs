@@ -28,6 +28,8 @@ pub(super) struct Programs {
     stores: Vec<String>,
     #[serde(default)]
     container_ids: Vec<String>,
+    #[serde(default)]
+    pub(super) starts_once: bool,
 }
 
 pub(super) struct Found {
@@ -49,13 +51,25 @@ impl Programs {
 
     /// A job that was added is then left to save, instead of being killed.
     pub(super) fn set_store(&mut self, target: &JobTarget) {
-        let (JobTarget::Unit(name) | JobTarget::Container(name)) = target;
-        self.stores.push(name.clone());
+        self.stores.push(target.name().into());
+    }
+
+    pub(super) fn is_store(&self, name: &str) -> bool {
+        self.stores.iter().any(|store| store == name)
+    }
+
+    pub(super) fn units(&self) -> &[String] {
+        &self.units
+    }
+
+    pub(super) fn containers(&self) -> &[String] {
+        &self.containers
     }
 
     /// Adds a job, and looks at it.
     pub(super) async fn add(&mut self, target: &JobTarget) -> Found {
         let found = match target {
+            JobTarget::Check => Ok(Found { is_running: false, run: None, problem: None }),
             JobTarget::Unit(unit) => self.add_unit(unit).await,
             JobTarget::Container(name) => {
                 self.containers.push(name.clone());

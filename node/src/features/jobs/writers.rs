@@ -92,6 +92,7 @@ pub(crate) async fn definition_files(target: &JobTarget) -> io::Result<Vec<PathB
             run("systemctl", ["show", "--value", "--property=FragmentPath,DropInPaths", "--", unit]).await?
         }
         JobTarget::Container(name) => inspect(name, OF_COMPOSE).await?.unwrap_or_default(),
+        JobTarget::Check => String::new(),
     };
     Ok(shown.split([',', ' ', '\n']).filter(|word| word.starts_with('/')).map(PathBuf::from).collect())
 }

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 18;
+const NEWEST: u8 = 19;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -324,6 +324,17 @@ pub const ADDED: &[Added] = &[
     Added { version: 18, to: "FilesKind", name: "Mirror" },
     Added { version: 18, to: "FilesSpec", name: "acknowledged" },
     Added { version: 18, to: "FilesSeen", name: "omitted" },
+    Added { version: 19, to: "Site", name: "placement" },
+    Added { version: 19, to: "State", name: "moves" },
+    Added { version: 19, to: "Drill", name: "Price" },
+    Added { version: 19, to: "MembershipPolicy", name: "last_server" },
+    Added { version: 19, to: "JobTarget", name: "Check" },
+    Added { version: 19, to: "DatabaseSpec", name: "is_direct" },
+    Added { version: 19, to: "Access", name: "only_from" },
+    Added { version: 19, to: "RelayRoute", name: "is_published" },
+    Added { version: 19, to: "Cause", name: "Returned" },
+    Added { version: 19, to: "Cause", name: "DatabaseFailed" },
+    Added { version: 19, to: "Cause", name: "HolderSuffices" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -36,6 +36,7 @@ pub fn uncovered<'a>(stores: &'a [Store], site: &Site, server: &Name) -> Vec<&'a
             let is_it = |target: &mut &JobTarget| match target {
                 JobTarget::Unit(named) => unit.as_ref() == Some(named),
                 JobTarget::Container(_) => unit.is_none(),
+                JobTarget::Check => false,
             };
             redis.extract_if(.., is_it).next().is_none()
         }
@@ -84,6 +85,7 @@ mod tests {
             alone: Alone::Write,
             patience_ms: 2_000,
             endpoint: None,
+            is_direct: false,
         };
         site.databases.insert(server.clone(), database);
         for (name, path) in [("all", "/volumes/a"), ("part", "/volumes/ab/_data/uploads")] {

@@ -162,7 +162,7 @@ impl Keeper {
 
     fn keep_primary(&mut self, turn: &mut Turn<'_>, record: &Record) {
         let local = turn.facts.local;
-        if !record.synced.is_empty() {
+        if !record.synced.is_empty() && !turn.must_stay() {
             turn.change = Some(Change::HandOver);
         }
         let Data::Present { system_id, marker, starts_read_only } = local.data else {
@@ -224,13 +224,16 @@ impl Keeper {
         let has_offer = copies().any(|peer| peer.offers_takeover(record));
         let waited = self.read_only_since.map_or(Span::ZERO, |since| facts.now.since(since));
         let copies_had_time = waited >= facts.patience.times(if has_offer { 8 } else { 2 });
-        if (record.synced.is_empty() || copies_had_time) && self.promotions.is_over(facts.now) {
+        // Each offer has shown a position, so none of these copies is ahead.
+        let offers = |node| facts.peers.get(node).is_some_and(|peer| peer.offers_takeover(record));
+        let goes_on = turn.must_stay() && record.synced.iter().all(offers);
+        if (record.synced.is_empty() || copies_had_time || goes_on) && self.promotions.is_over(facts.now) {
             turn.change = Some(Change::Promote);
         }
     }
 
     fn conclude(&mut self, turn: Turn<'_>) -> Step {
-        let Facts { me, record, local, quarantined, .. } = *turn.facts;
+        let Facts { me, record, local, quarantined, is_direct, .. } = *turn.facts;
         if !matches!(turn.step.seen.stage, Stage::Primary | Stage::Switching) {
             self.leading.end();
         }
@@ -238,7 +241,7 @@ impl Keeper {
             self.failures.clear();
         }
         let failure = self.failures.values().map(|(_, text)| text).next().or(local.error.as_ref());
-        let bypass = local.bypassing_user.as_ref().filter(|_| turn.step.seen.stage == Stage::Primary).map(|user| {
+        let bypass = local.bypassing_user.as_ref().filter(|_| !is_direct && turn.step.seen.stage == Stage::Primary).map(|user| {
             bounded_text(&format!(
                 "the user {user} connects past stead, and would not follow a takeover. Point the application to 127.0.0.1 and the \
                  port that `stead status --all` shows"
@@ -257,6 +260,7 @@ impl Keeper {
             }
         }
         step.access.quarantined.clone_from(quarantined);
+        step.access.only_from = is_direct.then_some(me);
         self.access.clone_from(&step.access);
         step.seen.problem = step.seen.problem.or(failure.cloned().map(Problem::Failed)).or(setting);
         step.seen.request = change.map(|change| Request { revision, nonce: self.nonce, change });

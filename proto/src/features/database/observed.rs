@@ -1,6 +1,6 @@
 //! Connects the databases' keepers, which run outside the core, with the reports.
 
-use super::{DatabasesSeen, Peer};
+use super::{DatabasesSeen, Peer, Stage};
 use crate::id::{Name, NodeId};
 use crate::mesh::{Context, Effect, Task};
 use crate::site::Site;
@@ -16,6 +16,11 @@ impl OwnDatabases {
         let is_news = seen.is_news(self.0.as_deref());
         self.0 = Some(seen.into());
         is_news
+    }
+
+    pub(crate) fn is_writable(&self, name: &Name) -> bool {
+        let seen = self.0.as_ref().and_then(|seen| seen.copies.get(name));
+        seen.is_some_and(|seen| matches!(seen.stage, Stage::Primary | Stage::Switching))
     }
 
     pub(crate) fn seen(&self, site: &Site) -> Option<Arc<DatabasesSeen>> {

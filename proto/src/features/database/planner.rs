@@ -4,7 +4,7 @@ use crate::command::Command;
 use crate::features::database::{DatabaseSeen, Record, Stage};
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
-use crate::incident_text::IncidentText;
+use crate::incident_text::{Cause, IncidentText};
 use crate::inventory::Inventory;
 use crate::limits::INCIDENT_AFTER;
 use crate::report::Report;
@@ -61,6 +61,13 @@ fn command(
     state.database_after(state.applied.saturating_add(1), name, by, &reports)?;
     let reports = nodes().map(|node| Signed::clone(&node.signed)).collect();
     Some(Command::Database { database: name.clone(), by, reports, unix_ms })
+}
+
+/// Whether the author of this report has given up an endpoint because of its database. One that it stops for the move is switching.
+pub(crate) fn cause(state: &State, report: &Report, endpoint: &Name) -> Option<Cause> {
+    let is_down = |name: &&Name| report.database(name).is_some_and(|seen| seen.stage == Stage::Down);
+    let database = state.site.direct_databases(endpoint).find(is_down)?.clone();
+    Some(Cause::DatabaseFailed { database, node: state.name_of(report.from) })
 }
 
 /// The incident lines for what is wrong now.

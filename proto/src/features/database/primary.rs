@@ -277,7 +277,8 @@ impl Term {
     fn switch_over(&mut self, turn: &mut Turn<'_>, record: &Record) -> bool {
         let facts = turn.facts;
         self.first_holder.take_if(|first| Some(*first) != facts.holder);
-        let may_follow = self.first_holder.is_none() || facts.now.since(self.since) >= FAILBACK_AFTER;
+        let may_follow =
+            facts.is_direct || self.first_holder.is_none() || facts.now.since(self.since) >= FAILBACK_AFTER;
         let must_leave = turn.must_leave;
         let is_wanted = |node: &NodeId| {
             !facts.quarantined.contains(node) && (must_leave || (may_follow && Some(*node) == facts.holder))

@@ -44,6 +44,9 @@ pub struct RelayRoute {
     /// That of the database's container.
     #[serde(default, skip_serializing_if = "is_default")]
     pub network: Option<Network>,
+    /// Whether the database's container may have published its usual port, so that the relay cannot listen there.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_published: bool,
 }
 
 /// An address at which a relay accepts sessions.
@@ -80,6 +83,9 @@ pub struct Access {
     /// These servers may only receive the log.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quarantined: BTreeSet<NodeId>,
+    /// The one server whose applications are admitted; `None` for all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub only_from: Option<NodeId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,7 +126,7 @@ impl RelayRoute {
             network,
         };
         let mut all = vec![listener(Ipv4Addr::LOCALHOST, route, false, None)];
-        if let Some(gateway) = network.map(Network::gateway) {
+        if let Some(gateway) = network.map(Network::gateway).filter(|_| !self.is_published) {
             all.push(listener(gateway, self.engine.usual_port(), false, network));
         }
         if network.is_some() || self.engine == Engine::MariaDb {
@@ -178,6 +184,7 @@ impl Access {
             {
                 false
             }
+            Client::Application | Client::Cancel if self.only_from.is_some_and(|only| only != from) => false,
             Client::Application => self.applications,
             Client::Cancel => self.applications && self.cancels,
             Client::Copy(node) | Client::CopyWithSql(node) => node == from && self.copies.contains(&node),

@@ -1,11 +1,12 @@
 //! The site's PostgreSQL, MariaDB and MySQL databases.
 
 use super::bridge::{Bridged, InvalidNetwork, Network, Product};
+use crate::codec::versions::is_default;
 use crate::id::Name;
 use crate::limits::{
     DATABASE_PATIENCE_MS_MIN, DATABASE_SERVERS_MAX, DATABASES_MAX, PATIENCE_MS_MAX, UNIT_BYTES_MAX,
 };
-use crate::site::EndpointSpec;
+use crate::site::Site;
 use crate::site::values::is_plain_path;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -33,6 +34,9 @@ pub struct DatabaseSpec {
     pub patience_ms: u32,
     /// The primary follows the holder of this endpoint.
     pub endpoint: Option<Name>,
+    /// Whether the application uses the database on its own server, without the relay. The primary then never leaves the holder.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_direct: bool,
 }
 
 /// Where the database is, and how it is started.
@@ -114,11 +118,8 @@ pub fn cluster_of_unit(unit: &str) -> Option<(u16, &str)> {
     Some((version.parse().ok()?, name)).filter(|_| is_plain && unit.len() <= UNIT_BYTES_MAX)
 }
 
-pub(crate) fn check(
-    all: &BTreeMap<Name, DatabaseSpec>,
-    endpoints: &BTreeMap<Name, EndpointSpec>,
-    report_error: &mut impl FnMut(String, String),
-) {
+pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+    let (all, endpoints) = (&site.databases, &site.endpoints);
     if all.len() > DATABASES_MAX {
         report_error("database".into(), format!("{} databases; at most {DATABASES_MAX}", all.len()));
     }
@@ -142,6 +143,29 @@ pub(crate) fn check(
         if let Some(endpoint) = spec.endpoint.as_ref().filter(|name| !endpoints.contains_key(*name)) {
             report_error("endpoint", format!("there is no endpoint {endpoint}; write the name of one"));
         }
+        let has_patience =
+            spec.endpoint.as_ref().and_then(|name| site.placement.get(name)?.patience).is_some();
+        if spec.is_direct && !has_patience {
+            report_error(
+                "relay",
+                "each restart of the database would move the site; give its endpoint patience = \"auto\""
+                    .into(),
+            );
+        }
+        if spec.is_direct && spec.alone == Alone::Wait {
+            report_error("relay", "only the relay can keep writers from a new primary until it has a copy; remove this key or `alone`".into());
+        }
+    }
+}
+
+impl Site {
+    /// The databases that the application of an endpoint uses without the relay.
+    pub fn direct_databases(&self, endpoint: &Name) -> impl Iterator<Item = &Name> {
+        let direct = self
+            .databases
+            .iter()
+            .filter(move |(_, spec)| spec.is_direct && spec.endpoint.as_ref() == Some(endpoint));
+        direct.map(|(name, _)| name)
     }
 }
 

@@ -71,6 +71,16 @@ impl State {
         Some(self.plans.get(endpoint)?.seats.first()?.node)
     }
 
+    /// A database without which the application of an endpoint could not work on `node`.
+    #[must_use]
+    pub fn database_lacking_on(&self, endpoint: &Name, node: NodeId) -> Option<Name> {
+        let lacks = |record: &Record| record.primary != node && !record.synced.contains(&node);
+        self.site
+            .direct_databases(endpoint)
+            .find(|name| self.databases.get(*name).is_some_and(lacks))
+            .cloned()
+    }
+
     /// The record after an entry at `index` with the request of `by`, if that would be accepted.
     pub(crate) fn database_after(
         &self,

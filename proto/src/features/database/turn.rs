@@ -31,6 +31,8 @@ pub struct Facts<'a> {
     pub voters: usize,
     /// The holder of the endpoint that the primary follows.
     pub holder: Option<NodeId>,
+    /// See [`super::spec::DatabaseSpec::is_direct`].
+    pub is_direct: bool,
     /// The recent reports of the other servers that this one's relay reaches.
     pub peers: &'a BTreeMap<NodeId, DatabaseSeen>,
     pub local: &'a Local,
@@ -77,6 +79,11 @@ impl Turn<'_> {
     /// The first problem of a step wins.
     pub(super) fn complain(&mut self, problem: Problem) {
         self.step.seen.problem.get_or_insert(problem);
+    }
+
+    /// Whether the application here could use no other primary. If this one stays down, the endpoint moves first.
+    pub(super) fn must_stay(&self) -> bool {
+        self.facts.is_direct && self.facts.holder == Some(self.facts.me) && !self.must_leave
     }
 
     pub(super) fn start_if_allowed(&mut self) {

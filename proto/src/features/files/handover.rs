@@ -41,6 +41,8 @@ pub enum Obstacle {
     NotSaved,
     NoCopy,
     CannotTake,
+    /// The successor could not become the primary of a database.
+    NotSynchronous,
     Silent,
     Slow,
 }
@@ -65,6 +67,9 @@ impl Obstacle {
             ),
             Self::NoCopy => format!("{to} has no copy of {data}. Add it to `on` in [files.{data}]"),
             Self::CannotTake => format!("{to} cannot store {data}. `stead status` says why"),
+            Self::NotSynchronous => {
+                format!("{to} has no synchronous copy of {data}. `stead status` says why")
+            }
             Self::Silent => format!("{to} did not answer about {data}"),
             Self::Slow => format!("the last changes of {data} did not reach {to} in time"),
         }

@@ -8,6 +8,7 @@
 pub(crate) mod observed;
 pub mod permits;
 pub mod spec;
+pub mod starts;
 
 use crate::codec::versions::MeshVersion;
 use crate::id::Name;

@@ -1,6 +1,7 @@
 //! The jobs in the core: what their permits depend on, and the health of a service that need not run.
 
 use super::permits::{Order, Permit, Permits, Role};
+use super::spec::JobTarget;
 use super::{JobsSeen, SINCE};
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
@@ -133,9 +134,11 @@ impl OwnJobs {
             jobs.failed.retain(|name, (at, _)| {
                 now.since(*at) < FAILURE_COUNTS_FOR && site.services.contains_key(name)
             });
-            for (name, _) in site.jobs_of(endpoint) {
+            for (name, target) in site.holder_services(endpoint) {
                 let seen = match jobs.tenure {
-                    Some((tenure, _)) => jobs.on_holder(now, name, tenure, has_permit, checked(name)),
+                    Some((tenure, _)) => {
+                        jobs.on_holder(now, (name, target), tenure, has_permit, checked(name))
+                    }
                     None => jobs.on_standby(name),
                 };
                 if let (ServiceSeen::Down(why), Some(_), true) = (&seen, jobs.tenure, is_needed(name)) {
@@ -175,13 +178,18 @@ impl EndpointJobs {
     fn on_holder(
         &mut self,
         now: Instant,
-        name: &Name,
+        (name, target): (&Name, &JobTarget),
         tenure: Tenure,
         has_permit: bool,
         checked: Option<&ServiceSeen>,
     ) -> ServiceSeen {
         let held_for = now.since(tenure.since);
-        let is_steady = !self.has_ended && self.first_runs.contains_key(name);
+        let has_begun = if *target == JobTarget::Check {
+            !self.first_runs.is_empty()
+        } else {
+            self.first_runs.contains_key(name)
+        };
+        let is_steady = has_begun && !self.has_ended;
         let start_within = if is_steady { STEADY_START_WITHIN } else { START_WITHIN };
         match checked {
             None | Some(ServiceSeen::Unknown) => ServiceSeen::Unknown,

@@ -1,10 +1,14 @@
 //! `run = "holder"` in `[service.NAME]`.
 
+use crate::codec::versions::MeshVersion;
 use crate::id::Name;
 use crate::limits::UNIT_BYTES_MAX;
 use crate::site::{Driver, EndpointSpec, Site};
 use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
+
+/// The first version in which a socket can be a job.
+const SOCKETS_SINCE: MeshVersion = MeshVersion(19);
 
 /// Makes a service run only on the holder of `endpoint`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,15 +19,49 @@ pub struct Job {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobTarget {
-    /// A service or a timer of systemd, with its suffix.
+    /// A service, a timer or a socket of systemd, with its suffix.
     Unit(String),
     /// The name of a Docker container.
     Container(String),
+    /// Nothing to start: only the check, which passes once the other jobs work.
+    Check,
+}
+
+impl JobTarget {
+    /// That of the unit or the container.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Unit(name) | Self::Container(name) => name,
+            Self::Check => "",
+        }
+    }
 }
 
 impl Site {
-    /// The jobs of an endpoint, by the names of their services.
+    /// The units and containers of an endpoint, by the names of their services.
     pub fn jobs_of(&self, endpoint: &Name) -> impl Iterator<Item = (&Name, &JobTarget)> {
+        self.holder_services(endpoint).filter(|(_, target)| **target != JobTarget::Check)
+    }
+
+    /// The names of those that are containers.
+    pub fn containers_of(&self, endpoint: &Name) -> impl Iterator<Item = &str> {
+        self.jobs_of(endpoint)
+            .filter(|(_, job)| matches!(job, JobTarget::Container(_)))
+            .map(|(_, job)| job.name())
+    }
+
+    /// The services of an endpoint that are only a [check](JobTarget::Check). Each stands for one application.
+    pub(crate) fn holder_checks<'a>(&'a self, endpoint: &'a EndpointSpec) -> impl Iterator<Item = &'a Name> {
+        let job_of = |name| self.services.get(name)?.job.as_ref();
+        endpoint
+            .services
+            .iter()
+            .filter(move |name| job_of(*name).is_some_and(|job| job.target == JobTarget::Check))
+    }
+
+    /// All that have `run = "holder"`.
+    pub(super) fn holder_services(&self, endpoint: &Name) -> impl Iterator<Item = (&Name, &JobTarget)> {
         let jobs = self.services.iter().filter_map(|(name, service)| Some((name, service.job.as_ref()?)));
         jobs.filter(move |(_, job)| job.endpoint == *endpoint).map(|(name, job)| (name, &job.target))
     }
@@ -47,7 +85,7 @@ impl EndpointSpec {
     }
 }
 
-pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
+pub(crate) fn check(site: &Site, version: MeshVersion, report_error: &mut impl FnMut(String, String)) {
     for (name, spec) in &site.endpoints {
         let Some(connector) = spec.connector() else { continue };
         if !spec.services.contains(connector) || site.jobs_of(name).all(|(job, _)| job != connector) {
@@ -63,13 +101,11 @@ pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
     for (name, service) in &site.services {
         let Some(Job { endpoint, target }) = &service.job else { continue };
         let mut complain = |key: &str, text: String| report_error(format!("service.{name}.{key}"), text);
-        let (key, text) = match target {
-            JobTarget::Unit(unit) => ("unit", unit),
-            JobTarget::Container(container) => ("container", container),
-        };
-        if let Some(problem) = problem_of(target, text) {
+        let (key, text) =
+            (if matches!(target, JobTarget::Unit(_)) { "unit" } else { "container" }, target.name());
+        if let Some(problem) = problem_of(target, version) {
             complain(key, problem.into());
-        } else if targets.contains(&target) {
+        } else if targets.contains(&target) && *target != JobTarget::Check {
             complain(key, format!("{text} is named twice in the site"));
         }
         targets.push(target);
@@ -96,14 +132,21 @@ pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
 }
 
 /// A name must not be taken for an option or a pattern.
-fn problem_of(target: &JobTarget, text: &str) -> Option<&'static str> {
+fn problem_of(target: &JobTarget, version: MeshVersion) -> Option<&'static str> {
+    let text = target.name();
     let is_name = text.len() <= UNIT_BYTES_MAX
         && text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@:".contains(&byte));
     match (target, text.rsplit_once('.')) {
+        (JobTarget::Check, _) => None,
         (JobTarget::Container(_), _) => (!is_name).then_some("write the name that `docker ps` shows"),
         (JobTarget::Unit(_), Some(("stead" | "ssh" | "sshd", _))) => Some("every server needs this unit"),
         (JobTarget::Unit(_), Some((stem, "service" | "timer"))) if is_name && !stem.ends_with('@') => None,
+        (JobTarget::Unit(_), Some((stem, "socket")))
+            if is_name && !stem.ends_with('@') && version >= SOCKETS_SINCE =>
+        {
+            None
+        }
         (JobTarget::Unit(_), _) => Some("write the name of a service or a timer, such as \"worker.service\""),
     }
 }

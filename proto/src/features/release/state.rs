@@ -40,6 +40,11 @@ impl Duty {
 }
 
 impl State {
+    #[must_use]
+    pub fn is_installing_release(&self, node: NodeId) -> bool {
+        matches!(self.release_duty(node), Some(Duty::Install { .. }))
+    }
+
     /// Whether the site has a release, and this node should have it and may see it.
     #[must_use]
     pub fn has_release(&self, node: NodeId) -> bool {

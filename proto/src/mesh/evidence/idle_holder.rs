@@ -21,12 +21,14 @@ use crate::features::files::handover::{CALL_OFF_SINCE, ORDERED_SEND_MAX, SEND_MA
 use crate::features::files::spec::FilesKind;
 use crate::features::jobs::observed::STEADY_START_WITHIN;
 use crate::features::jobs::permits::FINISH_MAX;
+use crate::features::placement::WAIT_MAX;
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
 use crate::isolation::DEMOTED;
 use crate::lease::Promise;
 use crate::limits::PATIENCE;
 use crate::mesh::Mesh;
+use crate::report::ServiceSeen;
 use crate::roster::Standing;
 use crate::service::Service;
 use crate::site::EndpointSpec;
@@ -117,10 +119,11 @@ impl Mesh {
     }
 
     fn holds_and_serves(&self, endpoint: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
-        self.peer_table
-            .rows()
-            .get(&node)
-            .is_some_and(|row| serves(&row.report, spec) && row.report.holds(endpoint))
+        let Some(report) = self.peer_table.rows().get(&node).map(|row| &row.report) else { return false };
+        let works = |name: &Name| {
+            report.services.iter().any(|(of, seen)| of == name && *seen == ServiceSeen::Healthy)
+        };
+        (serves(report, spec) || self.state.site.holder_checks(spec).any(works)) && report.holds(endpoint)
     }
 
     /// The grace period: the longest that health checks, starts and the sending of data can take, plus [`IDLE_MAX`].
@@ -133,16 +136,20 @@ impl Mesh {
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));
         let longest = services.map(undecided).max().unwrap_or_default();
-        Span::from_ms(longest.saturating_add(self.handover_ms(endpoint, promise) + IDLE_MAX.as_ms()))
+        let waiting = self.state.patience(endpoint).map_or(0, |_| WAIT_MAX.as_ms());
+        Span::from_ms(
+            longest.saturating_add(waiting + self.handover_ms(endpoint, promise) + IDLE_MAX.as_ms()),
+        )
     }
 
-    /// Only an operator's order lets a holder take minutes.
+    /// Only an operator's order or the way home lets a holder take minutes.
     fn handover_ms(&self, endpoint: &Name, promise: &Promise) -> u64 {
         let (state, files) = (&self.state, &self.state.site.files);
         let is_ordered = state.plans.get(endpoint).is_some_and(|plan| promise.epoch.plan < plan.origin());
         let is_drained =
             state.members.get(&promise.to).is_some_and(|node| node.standing == Standing::Drained);
-        if (is_ordered || is_drained) && !files.is_empty() && state.version >= CALL_OFF_SINCE {
+        let is_away = state.home_of(endpoint).is_some_and(|home| home != promise.to);
+        if (is_ordered || is_drained || is_away) && !files.is_empty() && state.version >= CALL_OFF_SINCE {
             FINISH_MAX.as_ms() + ORDERED_SEND_MAX.as_ms()
         } else if files.values().any(|spec| matches!(spec.kind, FilesKind::Redis { .. })) {
             STORE_SAVES_WITHIN.as_ms() + SEND_MAX.as_ms()

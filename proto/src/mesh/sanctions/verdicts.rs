@@ -152,7 +152,9 @@ impl Mesh {
             true => self.readiness(endpoint) == Readiness::Ready,
             false => self.peer_table.fresh_report(now, node).is_some_and(|report| {
                 let yields = report.lease(endpoint).is_some_and(|lease| lease.yields);
-                serves(report, spec) && !(than < node && yields)
+                serves(report, spec)
+                    && self.state.database_lacking_on(endpoint, node).is_none()
+                    && !(than < node && yields)
             }),
         })
     }

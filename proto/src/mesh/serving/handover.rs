@@ -43,6 +43,8 @@ struct UnderWay {
     failure: Option<(Name, Obstacle)>,
     /// Whether an operator has asked for it, by a move or a drain.
     is_planned: bool,
+    /// Whether the endpoint only goes home. That is planned too, and is given up if anything fails.
+    is_return: bool,
     /// Unless it is planned.
     jobs_stop_within: Span,
     sending_since: Option<Instant>,
@@ -87,6 +89,25 @@ impl Mesh {
         to: NodeId,
         out: &mut Vec<Effect>,
     ) -> bool {
+        self.prepare(now, name, to, false, out)
+    }
+
+    pub(super) fn begin_return(&mut self, now: Instant, name: &Name, home: NodeId, out: &mut Vec<Effect>) {
+        let is_possible = self.shutdown == Shutdown::NotBegun
+            && self.known_failure(now, &self.data_to_send(name, true), home).is_none();
+        if is_possible && !self.prepare(now, name, home, true, out) {
+            self.with_lease(now, name, out, |lease, view, outputs| lease.hand_over(now, view, home, outputs));
+        }
+    }
+
+    fn prepare(
+        &mut self,
+        now: Instant,
+        name: &Name,
+        to: NodeId,
+        is_return: bool,
+        out: &mut Vec<Effect>,
+    ) -> bool {
         if self.handovers.has(name) {
             return true;
         }
@@ -95,13 +116,15 @@ impl Mesh {
         let Some(serving) = self.serving().get(name).filter(|_| may_begin).cloned() else { return false };
         let order = self.move_order(name, to);
         let is_drained = self.state.members.get(&self.me).is_some_and(|me| me.standing == Standing::Drained);
-        let is_planned = order.is_some() || (is_drained && self.state.version >= CALL_OFF_SINCE);
+        let is_planned = is_return || order.is_some() || (is_drained && self.state.version >= CALL_OFF_SINCE);
         let mut lacking = self.data_to_send(name, is_planned);
         if let Some(order) = order.filter(|order| self.may_call_off(name, *order)) {
             if self.handovers.called_off.get(name).is_some_and(|earlier| earlier.order == order) {
                 return true;
             }
-            if let Some(failure) = self.known_failure(now, &lacking, to) {
+            let of_database =
+                self.state.database_lacking_on(name, to).map(|data| (data, Obstacle::NotSynchronous));
+            if let Some(failure) = of_database.or_else(|| self.known_failure(now, &lacking, to)) {
                 self.call_off(now, name, (order, to), &failure, out);
                 return true;
             }
@@ -118,6 +141,7 @@ impl Mesh {
             lacking,
             failure: None,
             is_planned,
+            is_return,
             jobs_stop_within: if self.has_working_store(name) {
                 STORE_SAVES_WITHIN
             } else {
@@ -163,7 +187,7 @@ impl Mesh {
         // Even a forced move cannot go to a server that is lost.
         let order = self.move_order(name, to).filter(|order| self.may_call_off(name, *order) || !is_there);
         let stop_within = if self.may_jobs_finish(name) { FINISH_MAX } else { under_way.jobs_stop_within };
-        let send_within = if order.is_some() { ORDERED_SEND_MAX } else { SEND_MAX };
+        let send_within = if order.is_some() || under_way.is_return { ORDERED_SEND_MAX } else { SEND_MAX };
         let is_idle = self.features.jobs.idle(now).contains(name);
         let is_stop_late = under_way.sending_since.is_none() && now.since(begun) >= stop_within;
         let is_send_late = under_way.sending_since.is_some_and(|since| now.since(since) >= send_within);
@@ -178,11 +202,13 @@ impl Mesh {
         } else {
             Some((under_way.lacking.first().unwrap_or(name).clone(), Obstacle::Silent))
         };
-        if let (Some(order), Some(failure)) = (order, under_way.failure.clone().or(failure)) {
+        let failure = under_way.failure.clone().or(failure);
+        let goes_on = is_there && !(under_way.is_return && failure.is_some());
+        if let (Some(order), Some(failure)) = (order, failure) {
             self.call_off(now, name, (order, to), &failure, out);
-        } else if is_there && (under_way.lacking.is_empty() || is_send_late) {
+        } else if goes_on && (under_way.lacking.is_empty() || is_send_late) {
             self.with_lease(now, name, out, |lease, view, outputs| lease.hand_over(now, view, to, outputs));
-        } else if is_there {
+        } else if goes_on {
             if let Some(under_way) = self.handovers.all.get_mut(name).filter(|_| is_idle || is_stop_late) {
                 under_way.sending_since.get_or_insert(now);
             }

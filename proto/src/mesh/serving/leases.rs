@@ -4,7 +4,6 @@ use super::records::Records;
 use crate::config::Confirmation;
 use crate::features::pages;
 use crate::id::{Name, NodeId};
-use crate::inventory;
 use crate::lease::{self, Lease, Output, Readiness, View};
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Serving, Task, Uplink, send};
@@ -338,6 +337,7 @@ impl Mesh {
             && !self.is_unable_to_route(name)
             && !self.has_bad_data()
             && !self.has_doubtful_data()
+            && self.state.database_lacking_on(name, self.me).is_none()
             && (self.leases.serving.contains_key(name) || !pages::observed::goes_last(self.context(), name))
         {
             Readiness::Ready
@@ -376,7 +376,13 @@ impl Mesh {
         self.leases.routing.get(name).is_some_and(|seen| matches!(seen.progress, Progress::Unable(_)))
     }
 
-    fn reports_routable(&self, now: Instant, node: NodeId, name: &Name) -> bool {
+    /// The same for a holder. A check from before it was that may end late, and says nothing about the route.
+    pub(super) fn has_failed_to_route(&self, name: &Name) -> bool {
+        self.leases.routing.get(name).is_some_and(|seen| seen.epoch.is_some())
+            && self.is_unable_to_route(name)
+    }
+
+    pub(super) fn reports_routable(&self, now: Instant, node: NodeId, name: &Name) -> bool {
         let could = |seen: &RoutingSeen| seen.endpoint == *name && seen.progress == Progress::Ready;
         self.peer_table.fresh_report(now, node).is_some_and(|report| report.routing.iter().any(could))
     }
@@ -390,76 +396,6 @@ impl Mesh {
         self.tick_leases_if(now, out, |_| true);
     }
 
-    /// Hands over endpoints that another node could serve better, and updates the holding page.
-    pub(crate) fn improve_placement(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        self.advance_handovers(now, out);
-        let names: Vec<Name> = self.leases.serving.keys().cloned().collect();
-        for name in names {
-            if let Some(to) = self.better_holder(now, &name)
-                && !self.prepare_handover(now, &name, to, out)
-            {
-                self.with_lease(now, &name, out, |lease, view, outputs| {
-                    lease.hand_over(now, view, to, outputs)
-                });
-            }
-            self.settle_holding_page(&name, out);
-        }
-    }
-
-    /// The first ready successor, if this node is not ready and not about to recover.
-    fn better_holder(&self, now: Instant, name: &Name) -> Option<NodeId> {
-        let (spec, plan) = self.state.endpoint(name)?;
-        let has_bad_pages = |node: &NodeId| {
-            self.peer_table.last_report(*node).is_some_and(|report| report.has_bad_pages(name))
-        };
-        let others = || {
-            let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
-            let seats = seats.filter(|node| *node != self.me);
-            seats.clone().filter(|node| !has_bad_pages(node)).chain(seats.filter(has_bad_pages))
-        };
-        let ready =
-            |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
-        let is_routed = spec.driver.is_routed();
-        let has_data = |node: &NodeId| ready(node) && self.reports_good_data(now, *node);
-        let fit = |node: &NodeId| has_data(node) && (!is_routed || self.reports_routable(now, *node, name));
-        let must_go = match self.readiness(name) {
-            Readiness::Ready => false,
-            Readiness::Reluctant => self.has_failed(spec),
-            Readiness::Never => true,
-        };
-        if !must_go {
-            // The service is healthy here, but visitors do not arrive, or get bad data: a node without these problems takes over.
-            // A check from before this node was the holder may end late, and says nothing about the route.
-            let has_tried = self.leases.routing.get(name).is_some_and(|seen| seen.epoch.is_some());
-            let is_impaired = (has_tried && self.is_unable_to_route(name)) || self.has_bad_data();
-            let has_better_pages = |node: &NodeId| self.features.pages.are_better_on(name, *node);
-            let better = others().find(|node| (is_impaired || has_better_pages(node)) && fit(node));
-            // If this server forwards, the next holder gets visitors even without a working token.
-            let needs_no_token =
-                |node: &NodeId| spec.forward.is_some() && (self.has_bad_data() || has_better_pages(node));
-            return better.or_else(|| others().find(|node| needs_no_token(node) && has_data(node)));
-        }
-        let leaving = self.readiness(name) == Readiness::Never;
-        // Its application cannot reach the database while its quarantine is in force, and the takeover suspends that.
-        let may_work =
-            |node: &NodeId| self.state.is_quarantined(*node) && !self.state.site.databases.is_empty();
-        others().find(fit).or_else(|| others().find(ready)).or_else(|| {
-            others().find(|node| {
-                (leaving || may_work(node)) && self.peer_table.fresh_report(now, *node).is_some()
-            })
-        })
-    }
-
-    /// Whether a node's fresh report shows all services of an endpoint as healthy.
-    pub(crate) fn reports_healthy(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
-        self.peer_table.fresh_report(now, node).is_some_and(|report| inventory::serves(report, spec))
-    }
-
-    /// Whether a service of the endpoint is down on this node, rather than being restarted.
-    fn has_failed(&self, spec: &EndpointSpec) -> bool {
-        spec.services.iter().any(|name| matches!(self.health.service(name), Some(ServiceSeen::Down(_))))
-    }
-
     /// Whether a service of the endpoint that runs only on the holder has yet to start.
     fn is_starting(&self, spec: &EndpointSpec) -> bool {
         spec.services.iter().any(|name| {
@@ -468,8 +404,11 @@ impl Mesh {
         })
     }
 
-    fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
-        let is_out = |spec| self.has_failed(spec) || (self.is_starting(spec) && !self.handovers.has(name));
+    /// While the holder waits for a fault to end, or one application works, visitors get what they would without stead.
+    pub(super) fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
+        let is_waiting = self.waits(name) && self.features.placement.has_worked(name);
+        let is_starting = |spec| self.is_starting(spec) && !self.handovers.has(name) && !is_waiting;
+        let is_out = |spec| (self.has_failed(spec) || is_starting(spec)) && !self.serves_in_part(spec);
         let on = self.leases.serving.get(name).is_some_and(|serving| is_out(&serving.spec));
         let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.holding_page != on)
         else {

@@ -128,6 +128,7 @@ impl DatabaseLab {
             alone,
             patience_ms,
             endpoint,
+            is_direct: false,
         };
         self.until("the site is changed", |lab| {
             let name = lab.name.clone();

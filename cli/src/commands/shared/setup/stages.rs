@@ -87,6 +87,7 @@ impl Stage {
     fn site(self, whole: &Site) -> Site {
         let mut site = Site { firewall: None, notify: Default::default(), ..whole.clone() };
         site.integrity.enabled = false;
+        site.charter.last_server = false;
         // Without a firewall, every open port would be reported.
         site.watch.ports = vec![stead_proto::site::Ports::Any];
         site.endpoints.values_mut().for_each(|endpoint| endpoint.forward = None);

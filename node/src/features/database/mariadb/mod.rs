@@ -56,6 +56,8 @@ pub(super) struct MariaDb {
     platform: String,
     password: Zeroizing<String>,
     relay_port: u16,
+    /// Whether an application that runs on a standby could ignore `read_only` there. MySQL has `super_read_only`.
+    is_copy_exposed: bool,
     network: Option<Network>,
     patience: Duration,
     /// The process that answered last, and its port.
@@ -102,6 +104,7 @@ impl MariaDb {
             platform: format!("{} {major}.{minor}", dialect.name),
             password: password.native_for(&spec.installation),
             relay_port: spec.port,
+            is_copy_exposed: spec.is_direct && matches!(spec.installation, Installation::Unit(_)),
             network: spec.installation.network(),
             patience: Duration::from_millis(spec.patience_ms.into()),
             address: None,
@@ -169,7 +172,10 @@ impl MariaDb {
         let look = Look::parse(&answer);
         self.address = self.session.as_ref().map(|(pid, _)| (*pid, look.number("port")));
         if self.unsafe_setting.as_ref().is_none_or(is_due) {
-            let found = self.query(&self.dialect.unsafe_setting_in(self.network), QUICK).await?;
+            let mut found = self.query(&self.dialect.unsafe_setting_in(self.network), QUICK).await?;
+            if self.is_copy_exposed {
+                found = format!("{found}\n{}", self.query(sql::ONLY_ADMINISTRATORS, QUICK).await?);
+            }
             self.unsafe_setting = Some((Instant::now(), Look::parse(&found).get("advice").map(bounded_text)));
         }
         if let Some(address) = self.address.filter(|_| !look.is_read_only() && self.bypass.is_due()) {

@@ -91,6 +91,13 @@ from information_schema.global_status where variable_name like 'rpl%'\G
 show slave status\G
 do 0";
 
+/// Has `advice` if no ordinary account can write, so that the application must be using that of an administrator.
+pub(super) const ONLY_ADMINISTRATORS: &str = r"
+select 'the application seems to log in as an administrator, who can write to a copy. Give it an account with rights on its own database only, or remove `relay = false`' as advice
+from dual where not exists (
+  select 1 from mysql.user u where u.super_priv = 'N' and u.user not in ('', 'PUBLIC')
+    and (u.insert_priv = 'Y' or binary u.user in (select binary user from mysql.db where insert_priv = 'Y')))\G do 0";
+
 /// The application chooses the names. Shown whole, they could forge lines of the answer, or add to what the operator is told to run.
 const UNSAFE_SETTING: &str = r"
 select advice from (

@@ -1,0 +1,131 @@
+//! The guard's part with `start = "once"`. `stead_proto::features::jobs::starts` decides.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use rustix::process::test_kill_process;
+use stead_proto::features::jobs::starts::{Run, Starts};
+
+use super::control::run;
+use super::programs::Programs;
+use crate::base::clock;
+use crate::host::containers::Inspected;
+use crate::host::{Root, work};
+
+const LOOK_AT_UNITS_EVERY: Duration = Duration::from_secs(3);
+/// Docker is asked only about containers that do not run, and the longer none has changed, the rarer.
+const LOOKS_PER_WAIT: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Lasts for as long as the jobs may run without a break.
+#[derive(Default)]
+pub(super) struct StartOnce {
+    units: BTreeMap<String, Starts>,
+    units_seen_at: Option<Instant>,
+    containers: BTreeMap<String, Starts>,
+    inspected: BTreeMap<String, Inspected>,
+    /// The containers that do not run, since when, and when to ask about them next.
+    stopped: Option<(Vec<String>, Instant, Instant)>,
+}
+
+impl StartOnce {
+    pub(super) async fn step(&mut self, programs: &Programs) {
+        if self.units_seen_at.is_none_or(|at| at.elapsed() >= LOOK_AT_UNITS_EVERY) {
+            self.start_units(programs).await;
+            self.units_seen_at = Some(Instant::now());
+        }
+        let stopped =
+            Vec::from_iter(programs.containers().iter().filter(|name| !self.is_alive(name)).cloned());
+        let same = self.stopped.take().filter(|(before, ..)| *before == stopped);
+        let (_, since, mut due) = same.unwrap_or((Vec::new(), Instant::now(), Instant::now()));
+        if Instant::now() >= due {
+            self.start_containers(programs, &stopped).await;
+            due = Instant::now() + (since.elapsed() / LOOKS_PER_WAIT).min(PAUSE_MAX);
+        }
+        self.stopped = Some((stopped, since, due));
+    }
+
+    /// systemd restarts a unit by itself. One that it has given up is tried again, unless that may be somebody's doing.
+    async fn start_units(&mut self, programs: &Programs) {
+        let units = programs.units().iter().map(String::as_str);
+        if programs.units().is_empty() {
+            return;
+        }
+        let words = ["show", "--value", "--property=ActiveState", "--"];
+        let Ok(states) = run("systemctl", Vec::from_iter(words.into_iter().chain(units.clone()))).await
+        else {
+            return;
+        };
+        let mut wanted = Vec::new();
+        for (unit, state) in units.zip(states.split_whitespace()) {
+            let run = match state {
+                "failed" if is_unattended() => Run::Failed,
+                "failed" | "inactive" | "deactivating" => stopped(programs, unit),
+                _ => Run::Running,
+            };
+            if self.units.entry(unit.into()).or_insert(Starts::new(clock::now())).decide(
+                clock::now(),
+                run,
+                true,
+            ) {
+                wanted.push(unit);
+            }
+        }
+        if !wanted.is_empty() {
+            // Its health check tells of one that does not start.
+            let _ = run("systemctl", [vec!["start", "--no-block", "--"], wanted].concat()).await;
+        }
+    }
+
+    async fn start_containers(&mut self, programs: &Programs, names: &[String]) {
+        // One that runs may have become healthy.
+        let waiting = names.iter().filter(|name| !self.containers.get(*name).is_some_and(Starts::has_run));
+        let waiting = Vec::from_iter(waiting.filter_map(|name| self.inspected.get(name)));
+        let is_awaited = |name: &String| {
+            self.inspected.get(name).is_some_and(|it| waiting.iter().any(|one| one.waits_for(it)))
+        };
+        let asked = Vec::from_iter(
+            programs.containers().iter().filter(|name| names.contains(name) || is_awaited(name)),
+        );
+        self.inspected.retain(|name, _| programs.containers().contains(name) && !asked.contains(&name));
+        for (name, answer) in asked.iter().zip(join_all(asked.iter().map(|name| Inspected::of(name))).await) {
+            self.inspected.extend(answer.map(|inspected| ((*name).clone(), inspected)));
+        }
+        let mut wanted = Vec::new();
+        for (name, container) in names.iter().filter_map(|name| self.inspected.get_key_value(name)) {
+            let run = match container.first_process() {
+                Some(_) => Run::Running,
+                None if container.has_failed() => Run::Failed,
+                None => stopped(programs, name),
+            };
+            let has_dependencies = !self.inspected.values().any(|other| container.waits_for(other));
+            if self.containers.entry(name.clone()).or_insert(Starts::new(clock::now())).decide(
+                clock::now(),
+                run,
+                has_dependencies,
+            ) {
+                wanted.push(name);
+            }
+        }
+        join_all(wanted.into_iter().map(|name| run("docker", ["start", name]))).await;
+    }
+
+    fn is_alive(&self, container: &str) -> bool {
+        let process = self.inspected.get(container).and_then(Inspected::first_process);
+        process.is_some_and(|process| test_kill_process(process).is_ok())
+    }
+}
+
+/// The agent itself stops a store in order to replace its files.
+fn stopped(programs: &Programs, name: &str) -> Run {
+    if programs.is_store(name) && work::under_way(&Root::of_this_server()) != Some(work::Work::Tool) {
+        Run::Failed
+    } else {
+        Run::Stopped
+    }
+}
+
+fn is_unattended() -> bool {
+    work::under_way(&Root::of_this_server()).is_none()
+}

@@ -1,0 +1,116 @@
+//! Whether a Docker container runs, and if not, whether somebody has stopped it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rustix::process::Pid;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::base::disk::read_json;
+use crate::base::program;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// The exit codes after SIGTERM and SIGKILL, and that of a program which handles the first.
+const CODES_OF_STOP: [i64; 3] = [143, 137, 0];
+
+/// A part of `docker container inspect`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Inspected {
+    state: State,
+    config: Config,
+    hostname_path: PathBuf,
+    #[serde(default)]
+    host_config: Value,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct State {
+    status: String,
+    pid: i32,
+    exit_code: i64,
+    health: Option<Value>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Config {
+    labels: Option<BTreeMap<String, String>>,
+}
+
+impl Inspected {
+    pub(crate) async fn of(name: &str) -> io::Result<Self> {
+        let words = ["container", "inspect", "--format={{json .}}", name];
+        Ok(serde_json::from_str(
+            &program::output_of(Command::new("docker").args(words), ANSWER_WITHIN).await?,
+        )?)
+    }
+
+    /// `None` unless it runs.
+    pub(crate) fn first_process(&self) -> Option<Pid> {
+        Pid::from_raw(self.state.pid.max(0))
+    }
+
+    /// Whether `unless-stopped` would start it again. Docker's API does not tell, so the answer comes from its own file.
+    pub(crate) fn has_failed(&self) -> bool {
+        let stored: Option<Value> = read_json(&self.hostname_path.with_file_name("config.v2.json"));
+        let by_hand = stored.and_then(|stored| stored.get("HasBeenManuallyStopped")?.as_bool());
+        self.state.status == "exited" && !by_hand.unwrap_or(CODES_OF_STOP.contains(&self.state.exit_code))
+    }
+
+    pub(crate) fn publishes_ports(&self) -> bool {
+        self.host_config.get("PortBindings").and_then(Value::as_object).is_some_and(|ports| !ports.is_empty())
+    }
+
+    /// Whether Compose would not start it yet, because of `other`.
+    pub(crate) fn waits_for(&self, other: &Self) -> bool {
+        let is_running = other.first_process().is_some();
+        let is_healthy = other.state.health.as_ref().is_none_or(|health| health["Status"] == "healthy");
+        let is_unmet = |dependency: &str| {
+            let mut words = dependency.split(':');
+            let is_named =
+                words.next().is_some_and(|name| !name.is_empty() && name == other.label("service"));
+            is_named && !(is_running && (is_healthy || words.next() != Some("service_healthy")))
+        };
+        self.label("project") == other.label("project") && self.label("depends_on").split(',').any(is_unmet)
+    }
+
+    fn label(&self, key: &str) -> &str {
+        let labels = self.config.labels.as_ref();
+        labels.and_then(|all| all.get(&format!("com.docker.compose.{key}"))).map_or("", String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_container_waits_for_what_its_compose_file_names() {
+        let container = |service: &str, depends_on: &str, pid: i32, health: &str| -> Inspected {
+            let labels =
+                json!({ "com.docker.compose.service": service, "com.docker.compose.depends_on": depends_on });
+            let state = json!({ "Status": "", "Pid": pid, "ExitCode": 0, "Health": { "Status": health } });
+            serde_json::from_value(
+                json!({ "State": state, "Config": { "Labels": labels }, "HostnamePath": "" }),
+            )
+            .unwrap()
+        };
+        let app = container("app", "cache:service_started:false,queue:service_healthy:false", 0, "");
+        for (service, pid, health, waits) in [
+            ("cache", 0, "", true),
+            ("cache", 7, "starting", false),
+            ("queue", 7, "starting", true),
+            ("queue", 7, "healthy", false),
+            ("other", 0, "", false),
+        ] {
+            assert_eq!(app.waits_for(&container(service, "", pid, health)), waits, "{service} {health}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! When the holder hands its endpoint to a server that could serve it better, and to which.
+
+use crate::id::{Name, NodeId};
+use crate::inventory;
+use crate::lease::Readiness;
+use crate::mesh::{Effect, Mesh};
+use crate::report::ServiceSeen;
+use crate::site::EndpointSpec;
+use crate::time::Instant;
+use alloc::vec::Vec;
+
+impl Mesh {
+    /// Hands over endpoints that another node could serve better, and updates the holding page.
+    pub(crate) fn improve_placement(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.advance_handovers(now, out);
+        let names: Vec<Name> = self.serving().keys().cloned().collect();
+        for name in names {
+            if let Some(to) = self.better_holder(now, &name)
+                && !self.prepare_handover(now, &name, to, out)
+            {
+                self.with_lease(now, &name, out, |lease, view, outputs| {
+                    lease.hand_over(now, view, to, outputs)
+                });
+            }
+            self.settle_holding_page(&name, out);
+        }
+    }
+
+    /// The first ready successor, if this node is not ready and not about to recover.
+    fn better_holder(&self, now: Instant, name: &Name) -> Option<NodeId> {
+        let (spec, plan) = self.state.endpoint(name)?;
+        let has_bad_pages = |node: &NodeId| {
+            self.peer_table.last_report(*node).is_some_and(|report| report.has_bad_pages(name))
+        };
+        let others = || {
+            let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
+            let seats = seats.filter(|node| *node != self.me);
+            seats.clone().filter(|node| !has_bad_pages(node)).chain(seats.filter(has_bad_pages))
+        };
+        let ready = |node: &NodeId| self.could_serve(now, name, spec, *node);
+        let has_data = |node: &NodeId| ready(node) && self.reports_good_data(now, *node);
+        let fit = |node: &NodeId| self.is_fit(now, name, spec, *node);
+        let must_go = match self.readiness(name) {
+            Readiness::Ready => false,
+            // An application that has never worked here may be broken everywhere, and each move would stop the others too.
+            Readiness::Reluctant => {
+                self.has_failed(spec)
+                    && (self.features.placement.has_worked(name) || !self.serves_in_part(spec))
+            }
+            Readiness::Never => true,
+        };
+        if !must_go {
+            // The service is healthy here, but visitors do not arrive, or get bad data: a node without these problems takes over.
+            let has_bad_data = self.has_bad_data() || (self.has_lost_primary(name) && !self.waits(name));
+            let is_impaired = self.has_failed_to_route(name) || has_bad_data;
+            let has_better_pages =
+                |node: &NodeId| self.features.pages.are_better_on(name, *node) && !self.waits(name);
+            let better = others().find(|node| (is_impaired || has_better_pages(node)) && fit(node));
+            // If this server forwards, the next holder gets visitors even without a working token.
+            let needs_no_token =
+                |node: &NodeId| spec.forward.is_some() && (has_bad_data || has_better_pages(node));
+            return better.or_else(|| others().find(|node| needs_no_token(node) && has_data(node)));
+        }
+        let leaving = self.readiness(name) == Readiness::Never;
+        // Its application cannot reach the database while its quarantine is in force, and the takeover suspends that.
+        let may_work =
+            |node: &NodeId| self.state.is_quarantined(*node) && !self.state.site.databases.is_empty();
+        others().find(fit).or_else(|| others().find(ready)).or_else(|| {
+            others().find(|node| {
+                (leaving || may_work(node)) && self.peer_table.fresh_report(now, *node).is_some()
+            })
+        })
+    }
+
+    fn could_serve(&self, now: Instant, name: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
+        self.reports_healthy(now, node, spec)
+            && !self.has_to_yield(now, name, node)
+            && self.state.database_lacking_on(name, node).is_none()
+    }
+
+    /// Whether a peer could serve, has good data, and could lead visitors to itself.
+    pub(super) fn is_fit(&self, now: Instant, name: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
+        self.could_serve(now, name, spec, node)
+            && self.reports_good_data(now, node)
+            && (!spec.driver.is_routed() || self.reports_routable(now, node, name))
+    }
+
+    /// Whether a node's fresh report shows all services of an endpoint as healthy.
+    pub(crate) fn reports_healthy(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
+        self.peer_table.fresh_report(now, node).is_some_and(|report| inventory::serves(report, spec))
+    }
+
+    /// Whether a service of the endpoint is down on this node, rather than being restarted.
+    pub(super) fn has_failed(&self, spec: &EndpointSpec) -> bool {
+        spec.services.iter().any(|name| matches!(self.health.service(name), Some(ServiceSeen::Down(_))))
+    }
+}

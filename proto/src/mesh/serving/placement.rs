@@ -1,0 +1,98 @@
+//! Lets the holder wait for a fault to end, and bring the endpoint home. See [`crate::features::placement`].
+
+use crate::features::placement::observed::Condition;
+use crate::features::release::Comparison;
+use crate::id::{Name, NodeId};
+use crate::lease::Readiness;
+use crate::mesh::{Effect, Mesh};
+use crate::report::ServiceSeen;
+use crate::site::EndpointSpec;
+use crate::text::bounded_text;
+use crate::time::{Instant, Span};
+use alloc::{collections::BTreeMap, format, vec::Vec};
+
+impl Mesh {
+    /// While a fault has not had its time, its services are only ailing in `health`. Returns whether a wait has ended.
+    pub(crate) fn wait_for_faults(&mut self, now: Instant, health: &mut BTreeMap<Name, ServiceSeen>) -> bool {
+        let (state, held) = (self.state.clone(), Vec::from_iter(self.serving().keys().cloned()));
+        self.features.placement.retain(|name| held.contains(name));
+        let mut has_ended = false;
+        for (name, spec) in state.site.endpoints.iter().filter(|(name, _)| held.contains(name)) {
+            let (condition, was_waiting) = (self.condition(name, spec, health), self.waits(name));
+            self.features.placement.follow(now, name, condition, state.patience(name).unwrap_or(Span::ZERO));
+            if !self.waits(name) {
+                has_ended |= was_waiting;
+                continue;
+            }
+            // The healthy ones too, so that a failed check has no effect before it has been here.
+            for service in &spec.services {
+                let seen = match health.get(service).or(self.health.checked(service)) {
+                    Some(ServiceSeen::Down(why)) => {
+                        ServiceSeen::Ailing(bounded_text(&format!("it gets time to come back: {why}")))
+                    }
+                    seen => seen.cloned().unwrap_or(ServiceSeen::Unknown),
+                };
+                health.insert(service.clone(), seen);
+            }
+        }
+        has_ended
+    }
+
+    /// Whether this holder keeps the endpoint for now, whatever fails.
+    pub(super) fn waits(&self, name: &Name) -> bool {
+        self.state.patience(name).is_some() && !self.features.placement.has_waited(name)
+    }
+
+    /// Whether one of several applications works here.
+    pub(super) fn serves_in_part(&self, spec: &EndpointSpec) -> bool {
+        self.state
+            .site
+            .holder_checks(spec)
+            .any(|name| self.health.service(name) == Some(&ServiceSeen::Healthy))
+    }
+
+    pub(crate) fn return_home(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let state = self.state.clone();
+        for (name, spec) in &state.site.endpoints {
+            let Some((home, node)) = state.site.home_of(name).zip(state.home_of(name)) else { continue };
+            if node == self.me || !self.serving().contains_key(name) {
+                continue;
+            }
+            let is_well = self.could_return(now, name, spec, node);
+            if self.features.placement.is_return_due(now, name, is_well, Span::from_ms(home.after_ms.into()))
+            {
+                self.begin_return(now, name, node, out);
+            }
+        }
+    }
+
+    fn condition(&self, name: &Name, spec: &EndpointSpec, health: &BTreeMap<Name, ServiceSeen>) -> Condition {
+        let seen = || spec.services.iter().map(|name| health.get(name).or(self.health.checked(name)));
+        if seen().any(|seen| matches!(seen, Some(ServiceSeen::Down(_))))
+            || self.has_lost_primary(name)
+            || self.peers().any(|peer| self.features.pages.are_better_on(name, peer))
+        {
+            Condition::Fails
+        } else if seen().all(|seen| seen == Some(&ServiceSeen::Healthy)) {
+            Condition::Works
+        } else {
+            Condition::Undecided
+        }
+    }
+
+    fn could_return(&self, now: Instant, name: &Name, spec: &EndpointSpec, home: NodeId) -> bool {
+        let is_equal = self.peer_table.fresh_report(now, home).is_some_and(|report| {
+            !report.has_bad_pages(name)
+                && (self.state.site.release.is_none()
+                    || report
+                        .release()
+                        .and_then(|seen| seen.comparison.as_ref())
+                        .is_some_and(Comparison::is_same))
+        });
+        is_equal
+            && self.readiness(name) == Readiness::Ready
+            && self.is_fit(now, name, spec, home)
+            && self.is_in_service(home)
+            && self.state.hindrance(name, home).is_none()
+    }
+}

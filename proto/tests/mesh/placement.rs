@@ -1,0 +1,138 @@
+//! A holder that waits for a fault to end, and an endpoint that returns home.
+
+use crate::hosts::state;
+use crate::jobs::{cold, run_until};
+use crate::rebuilds::change_site;
+use crate::world::{World, settled, web, www};
+use stead_proto::features::jobs::spec::{Job, JobTarget};
+use stead_proto::features::placement::spec::{Home, Patience, Placement};
+use stead_proto::features::placement::{Hindrance, WAIT_MAX};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::incident::IncidentKind;
+use stead_proto::mesh::{Event, Observation};
+use stead_proto::order::{Act, Drill};
+use stead_proto::report::ServiceSeen;
+use stead_proto::service::Service;
+
+const HOME_AFTER_MS: u32 = 10_000;
+
+#[test]
+fn a_fault_moves_the_site_only_after_about_the_price_of_a_move() {
+    let (mut world, _) = patient(Patience::Auto);
+    let holder = state(&world).plans[&www()].seats[1].node;
+    for step in [Drill::There(holder), Drill::Price(16_000), Drill::Over("passed".into())] {
+        world.order(Act::Drill { endpoint: www(), step });
+        world.run_ms(2_000);
+    }
+    assert_eq!(state(&world).moves[&www()].price_ms, Some(16_000));
+    world.service(holder, false);
+    assert_eq!(ms_until_moved(&mut world, holder, 11_000), 11_000);
+    assert!(!world.node(holder).decided.holding_page);
+    world.service(holder, true);
+    world.run_ms(1_000);
+
+    world.service(holder, false);
+    let waited_ms = ms_until_moved(&mut world, holder, 60_000);
+    assert!((12_000..13_500).contains(&waited_ms), "{waited_ms}");
+}
+
+#[test]
+fn the_wait_begins_when_the_operator_leaves_and_has_a_bound_if_he_stays() {
+    for (stays_ms, moves_ms) in [(20_000, 5_000), (WAIT_MAX.as_ms() - 1_000, 1_000)] {
+        let (mut world, holder) = patient(Patience::Ms(5_000));
+        world.handle(holder, Observation::Work(true).into());
+        world.service(holder, false);
+        world.run_ms(stays_ms);
+        world.handle(holder, Observation::Work(false).into());
+        assert!((moves_ms..moves_ms + 1_500).contains(&ms_until_moved(&mut world, holder, 60_000)));
+        assert!(
+            state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder))
+        );
+    }
+}
+
+#[test]
+fn nobody_waits_for_a_lost_holder() {
+    let (mut world, holder) = patient(Patience::Auto);
+    world.handle(holder, Observation::Work(true).into());
+    world.crash(holder);
+    assert!(world.until_served(Some(holder), 5_000).1 < 1_000);
+}
+
+#[test]
+fn an_application_that_is_broken_everywhere_moves_the_others_once_and_hides_none() {
+    let (mut world, holder, successor) = cold();
+    let (other, job): (Name, _) =
+        ("other".parse().unwrap(), Some(Job { endpoint: www(), target: JobTarget::Check }));
+    change_site(&mut world, |site| {
+        let service = Service { name: other.clone(), job, ..site.services[&web()].clone() };
+        site.services.insert(other.clone(), service);
+        site.endpoints.get_mut(&www()).unwrap().services.insert(other.clone());
+    });
+    for node in [holder, successor] {
+        world.handle(node, Event::Service { name: other.clone(), seen: Some(ServiceSeen::Healthy) });
+    }
+    world.service(holder, false);
+    run_until(&mut world, 100_000, None, |_| false);
+    assert_eq!((world.holders(), world.node(successor).decided.holding_page), (vec![successor], false));
+}
+
+#[test]
+fn the_site_comes_home_until_that_keeps_failing() {
+    let (mut world, home) = with_home();
+    for returns in [true, true, false] {
+        let other = fail_for_a_moment(&mut world, home);
+        let waited_ms = ms_until_moved(&mut world, other, 20_000);
+        world.run_ms(2_000);
+        assert!(waited_ms >= HOME_AFTER_MS.into());
+        assert_eq!(world.holders() == [home], returns);
+    }
+    assert_eq!(state(&world).hindrance(&www(), home), Some(Hindrance::KeepsFailing));
+}
+
+#[test]
+fn the_site_stays_where_the_operator_works_or_has_put_it() {
+    let (mut world, home) = with_home();
+    let other = fail_for_a_moment(&mut world, home);
+    world.handle(other, Observation::Work(true).into());
+    assert_eq!(ms_until_moved(&mut world, other, 20_000), 20_000);
+
+    world.order(Act::Move { endpoint: www(), to: other });
+    world.run_ms(1_000);
+    world.handle(other, Observation::Work(false).into());
+    assert_eq!(ms_until_moved(&mut world, other, 20_000), 20_000);
+    assert_eq!(state(&world).hindrance(&www(), home), Some(Hindrance::Ordered));
+}
+
+fn patient(patience: Patience) -> (World, NodeId) {
+    placed(|_| Placement { patience: Some(patience), ..Placement::default() })
+}
+
+fn with_home() -> (World, NodeId) {
+    placed(|server| Placement {
+        home: Some(Home { server, after_ms: HOME_AFTER_MS }),
+        ..Placement::default()
+    })
+}
+
+/// `placement` gets the name of the holder.
+fn placed(placement: impl Fn(Name) -> Placement) -> (World, NodeId) {
+    let (mut world, _) = settled(3);
+    let holder = world.holders()[0];
+    let placement = placement(state(&world).members[&holder].name.clone());
+    change_site(&mut world, |site| drop(site.placement.insert(www(), placement)));
+    world.run_ms(1_000);
+    (world, holder)
+}
+
+/// Returns the next holder.
+fn fail_for_a_moment(world: &mut World, holder: NodeId) -> NodeId {
+    world.service(holder, false);
+    let (next, _) = world.until_served(Some(holder), 5_000);
+    world.service(holder, true);
+    next
+}
+
+fn ms_until_moved(world: &mut World, holder: NodeId, within_ms: u64) -> u64 {
+    run_until(world, within_ms, None, |world| world.holders() != [holder])
+}
