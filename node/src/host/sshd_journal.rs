@@ -3,11 +3,13 @@
 //! **Invariant.** A client chooses only the user name in a line. The address is therefore read from the line's end, or from a line
 //! whose user exists. Only entries of root's sshd count, by fields that journald adds itself.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::process::Command;
 
+use stead_proto::features::integrity::logins::Session;
 use stead_proto::report::inspection::Login;
 
 use super::Root;
@@ -34,6 +36,37 @@ pub(super) fn successful() -> Vec<Login> {
 /// The sources of the failed logins of the last `seconds`, the newest first. Blocks.
 pub(super) fn failed(seconds: u64) -> Vec<IpAddr> {
     messages(&[&format!("--since=-{seconds}s"), "--lines=8192"]).lines().filter_map(failure).collect()
+}
+
+/// Those of this boot, whatever the sshd. One whose end is unknown counts only while its process lives. Blocks.
+pub(crate) fn sessions(root: &Root) -> Vec<Session> {
+    let lines = messages(&[
+        "--boot",
+        r"--grep=^Accepted |^pam_unix\(sshd:session\): session closed ",
+        "--lines=4096",
+    ]);
+    read_sessions(&lines, |process| root.text(format!("/proc/{process}/comm"), 16).starts_with("sshd"))
+}
+
+fn read_sessions(lines: &str, is_alive: impl Fn(u32) -> bool) -> Vec<Session> {
+    let mut ends = BTreeMap::new();
+    let read = |line: &str| {
+        let (head, message) = line.split_once("]: ")?;
+        let process: u32 = head.rsplit_once('[')?.1.parse().ok()?;
+        let unix_ms = head.split(' ').next()?.replace('.', "").parse::<u64>().ok()? / 1_000;
+        let words = Vec::from_iter(message.split(' '));
+        let ["Accepted", method, "for", user, .., last] = *words else {
+            ends.insert(process, unix_ms);
+            return None;
+        };
+        let end = ends.remove(&process).or_else(|| is_alive(process).then_some(u64::MAX))?;
+        Some(Session {
+            user: user.into(),
+            key: (method == "publickey").then(|| last.into()),
+            unix_ms: unix_ms..=end,
+        })
+    };
+    lines.lines().filter_map(read).collect()
 }
 
 /// Lines such as `1790000000.123456 web1 sshd-session[7]: MESSAGE`.
@@ -75,6 +108,17 @@ fn address(text: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_session_lasts_until_its_process_closes_it() {
+        let lines = "9.000000 web1 sshd[7]: pam_unix(sshd:session): session closed for user ann
+8.000000 web1 sshd[8]: Accepted password for root from 192.0.2.9 port 2 ssh2
+7.250000 web1 sshd[7]: Accepted publickey for ann from 192.0.2.9 port 1 ssh2: ED25519 SHA256:abc
+6.000000 web1 sshd[6]: Accepted publickey for killed from 192.0.2.9 port 1 ssh2: ED25519 SHA256:abc";
+        let root = Session { user: "root".into(), key: None, unix_ms: 8_000..=u64::MAX };
+        let ann = Session { user: "ann".into(), key: Some("SHA256:abc".into()), unix_ms: 7_250..=9_000 };
+        assert_eq!(read_sessions(lines, |process| process == 8), [root, ann]);
+    }
 
     #[test]
     fn a_user_name_cannot_pass_for_an_address_or_a_login() {

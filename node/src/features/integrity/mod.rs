@@ -6,6 +6,7 @@
 //! replaced looks wrong for a moment.
 
 mod accounts;
+mod authors;
 mod files;
 pub(crate) mod packages;
 mod places;
@@ -31,6 +32,7 @@ use crate::base::{clock, sys};
 use crate::host::Root;
 use crate::host::inspection::Findings;
 use crate::log_events;
+use authors::Authors;
 use scanner::Scanner;
 
 /// The first version that stores baselines.
@@ -45,10 +47,11 @@ const CONFIRMATIONS_MAX: usize = 4;
 struct Checker {
     context: Context,
     findings: Findings,
+    authors: Authors,
 }
 
 pub(crate) async fn run(context: Context, findings: Findings) {
-    Checker { context, findings }.run().await;
+    Checker { authors: Authors::load(&context.data_dir), context, findings }.run().await;
 }
 
 impl Checker {
@@ -97,10 +100,13 @@ impl Checker {
         }
     }
 
-    async fn report(&self, state: &State, scan: &Scan, reported: &mut Option<IntegritySeen>) {
+    async fn report(&mut self, state: &State, scan: &Scan, reported: &mut Option<IntegritySeen>) {
         let mut comparison =
             state.baselines.compare(self.context.me, scan, &state.site.integrity, &state.login_digests());
         comparison.changes.retain(|change| !state.is_made_by_sync(self.context.me, change));
+        tokio::task::block_in_place(|| {
+            self.authors.judge(state, self.context.me, scan, &mut comparison.changes)
+        });
         let seen = comparison.seen();
         comparison.changes.truncate(CHANGES_LISTED_MAX);
         self.findings.changes.send_replace(Some(comparison.changes));

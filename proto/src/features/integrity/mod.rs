@@ -2,6 +2,7 @@
 
 pub mod baseline;
 pub mod comparison;
+pub mod logins;
 pub(crate) mod observed;
 pub(crate) mod planner;
 pub mod spec;
