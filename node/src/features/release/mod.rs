@@ -8,6 +8,7 @@ mod error;
 mod image_archive;
 pub mod installer;
 mod peers;
+mod pruned;
 mod scan;
 mod scans;
 mod store;
@@ -43,6 +44,7 @@ pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Aske
         peers::serve(&server, asked),
         Box::pin(compare::run(&server, &requests)),
         Box::pin(sync::run(&server)),
+        Box::pin(pruned::run(&server)),
     );
 }
 

@@ -5,6 +5,7 @@
 //! | `salt` | that of this server's listings |
 //! | `blobs/DIGEST` | listings, files and images: those of the approved release, and of a sync under way |
 //! | `saved-images` | the blob that this server has made of each image, by name and ID |
+//! | `networks` | those of Docker that a standby makes again after a prune |
 //! | `installation`, `journal` | exist while a release is installed and tested |
 //! | `staging/replaced` | what the last sync has replaced, under its whole path |
 //!
