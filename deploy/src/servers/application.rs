@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** No file of the operator's is edited. A command that replaces containers goes on if the connection is lost.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::script::Script;
@@ -89,6 +90,23 @@ pub async fn docker(host: &Host, step: &str, commands: &[Vec<String>]) -> Result
 pub async fn run(host: &Host, step: &str, command: &[String]) -> Result<(), RemoteError> {
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
     host.run(step, &calling("quietly", &command), &[], LONG).await.map(drop)
+}
+
+/// The status that the server gives for the front page of each name. A name is missing if that is not known, as without curl.
+pub async fn statuses(
+    host: &Host,
+    has_tls: bool,
+    names: &[String],
+) -> Result<BTreeMap<String, u16>, RemoteError> {
+    let words = Vec::from_iter(
+        [if has_tls { "https" } else { "http" }].into_iter().chain(names.iter().map(String::as_str)),
+    );
+    let lines = host.run("fetch the front pages", &calling("statuses", &words), &[], LONG).await?;
+    Ok(names
+        .iter()
+        .zip(lines.lines())
+        .filter_map(|(name, status)| Some((name.clone(), status.parse().ok()?)))
+        .collect())
 }
 
 /// Makes a network, unless it is there.

@@ -94,6 +94,17 @@ mark_as_used() {
     done
 }
 
+# Usage: statuses http|https NAME…. Prints one line for each name.
+statuses() {
+    scheme=$1
+    shift
+    for name; do
+        curl --disable --silent --insecure --globoff --noproxy '*' --max-time 10 --connect-to ::127.0.0.1: --output /dev/null \
+            --write-out '%{http_code}' "$scheme://$name/" 2> /dev/null || true
+        echo
+    done
+}
+
 # Usage: make_network NAME
 make_network() {
     docker network inspect -- "$1" > /dev/null 2>&1 || docker network create -- "$1"

@@ -89,7 +89,7 @@ impl Served {
         let script =
             "test -z \"$(docker ps --quiet --filter \"name=^$0$\")\" || docker kill --signal HUP \"$0\"";
         match &self.server {
-            JobTarget::Unit(unit) => Reload::Unit(unit.clone()),
+            JobTarget::Unit(_) | JobTarget::Check => Reload::Unit(self.server.name().into()),
             JobTarget::Container(name) => {
                 Reload::Command(["/bin/sh", "-c", script, name].map(String::from).into())
             }

@@ -229,9 +229,7 @@ impl Part<'_> {
         let is_used =
             |other: &Service| !std::ptr::eq(other, self.service) && other.shares_network_with(self.service);
         let problem = if !self.config.services.values().any(is_used) {
-            Some(
-                "no other service shares a network with it, so stead cannot lead the application to the primary",
-            )
+            Some("no other service shares a network with it, so stead does not know what uses it")
         } else if survey.containers_of(self.project, name).count() > 1 {
             Some("it has several containers")
         } else {
@@ -241,8 +239,8 @@ impl Part<'_> {
             plan.leave(&path, name, problem);
             return false;
         }
-        if !self.service.ports.is_empty() {
-            plan.notes.push(format!("{name} will no longer publish its port. Programs on the server then reach it at its `port` on 127.0.0.1."));
+        if self.service.ports.iter().any(|port| port.is_public()) {
+            plan.notes.push(format!("{name} publishes its port, and the standby's read-only copy will too. The firewall closes it to other machines."));
         }
         let container = self.container_name();
         plan.add(&path, name, Fate::Database(Installation::Bridged(Bridged { container, product, network })));
@@ -299,7 +297,7 @@ impl Part<'_> {
             match (port.number(), port.protocol.as_str()) {
                 (Some(number), "udp") => _ = plan.open.insert(format!("{number}/udp")),
                 (Some(number @ (80 | 443)), _) => (rank, _) = (2, plan.ports.insert(number)),
-                (number, _) => plan.open.extend(number.map(|number| number.to_string())),
+                (number, _) => plan.other_ports.extend(number),
             }
         }
         plan.names.extend(names_of(self.service));

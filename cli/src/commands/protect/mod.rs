@@ -390,6 +390,8 @@ async fn site_file(
     let mut choices = questions::choices(args, &plan, names).await?;
     choices.addresses =
         [first, standby].iter().filter_map(|server| Some((server.name.clone(), server.address?))).collect();
+    let asked = application::statuses(&first.host, plan.ports.contains(&443), &choices.domains).await;
+    choices.statuses = asked.map_err(|error| Failure::Failed(error.to_string()))?;
     let parse = |choices: &_| {
         SiteFile::parse(&shown.to_string(), &site_text::write(&plan, choices)).map_err(Failure::Problems)
     };

@@ -35,6 +35,9 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
             // Their ports come from the Compose files.
             (_, _, "docker.service" | "stead.service") | (false, 68 | 546, _) | (true, 22, _) => {}
             (true, port @ (80 | 443), _) => _ = plan.ports.insert(port),
+            (true, port, unit) if plan.jobs.iter().any(|job| job.target.name() == unit) => {
+                _ = plan.other_ports.insert(port)
+            }
             (is_tcp, port, _) => {
                 plan.open.insert(format!("{port}{}", if is_tcp { "" } else { "/udp" }));
             }

@@ -7,7 +7,6 @@ use crate::render::{Paint, Table};
 use crate::words::{list, size, terminal_safe};
 use serde::Serialize;
 use std::fmt::Write as _;
-use stead_proto::features::jobs::spec::JobTarget;
 
 /// `protect --check`, and the plan that `protect` shows first.
 #[derive(Debug, Serialize)]
@@ -92,9 +91,7 @@ impl Shown {
             let mirror = matches!(place.fate, Fate::Mirror { .. });
             Place { path: place.path.clone(), used_by: place.user.clone(), bytes, fate, mirror, why }
         };
-        let jobs = plan.jobs.iter().map(|job| match &job.target {
-            JobTarget::Unit(name) | JobTarget::Container(name) => name.clone(),
-        });
+        let jobs = plan.jobs.iter().map(|job| job.target.name().to_owned());
         Self {
             server: server.into(),
             places: plan.places.iter().map(place).collect(),

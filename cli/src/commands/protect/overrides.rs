@@ -1,4 +1,4 @@
-//! The Compose override of a project: it leaves the start of containers to stead, and leads the application to the relay.
+//! The Compose override of a project: it leaves the start of containers to stead, and gives each database a way to its copy.
 //!
 //! It follows from site.toml, so it fits a file that the operator has edited.
 
@@ -20,6 +20,8 @@ pub(super) struct Managed<'a> {
     pub(super) config: &'a Config,
     /// Each with its service, and its name in the site.
     pub(super) databases: Vec<(&'a str, &'a Name, &'a Bridged)>,
+    /// The names of those that the application reaches by the relay.
+    relayed: BTreeSet<&'a Name>,
     /// The services that run on the holder.
     pub(super) jobs: BTreeSet<&'a str>,
     /// Services, each with the mount of a certificate.
@@ -48,7 +50,9 @@ impl<'a> Managed<'a> {
                 Some((service_of(name)?, format!("{own}:{}:ro", served.mount_point())))
             });
             let (config, certificates) = (project.config.as_ref().ok()?, certificates.collect());
-            Some(Self { project, config, databases, jobs: jobs.collect(), certificates })
+            let relayed =
+                site.databases.iter().filter(|(_, spec)| !spec.is_direct).map(|(name, _)| name).collect();
+            Some(Self { project, config, databases, relayed, jobs: jobs.collect(), certificates })
         };
         survey.projects.iter().filter_map(of).filter(|managed| managed.services().next().is_some()).collect()
     }
@@ -94,8 +98,13 @@ impl<'a> Managed<'a> {
             };
             if *own_name == name {
                 networks.insert(network_key(database), json!({ "ipv4_address": bridged.network.database() }));
-                keys.extend(database_keys(own, bridged));
-            } else {
+                keys.extend(database_keys(bridged));
+                // Sessions to a published port would pass the relay by, and Docker would take the relay's port.
+                keys.extend(
+                    (self.relayed.contains(database) && !own.ports.is_empty())
+                        .then(|| ("ports", "!reset []".into())),
+                );
+            } else if self.relayed.contains(database) {
                 networks.insert(network_key(database), json!({}));
                 let links =
                     service.links.iter().filter_map(|link| link.strip_prefix(own_name)?.strip_prefix(':'));
@@ -125,13 +134,11 @@ impl<'a> Managed<'a> {
     }
 }
 
-fn database_keys(service: &Service, bridged: &Bridged) -> Vec<(&'static str, String)> {
+fn database_keys(bridged: &Bridged) -> Vec<(&'static str, String)> {
     let is_postgres = bridged.product == Product::Postgres;
     let volume = format!("{}:{MOUNTED_AT}{}", bridged.directory(), if is_postgres { "" } else { ":ro" });
     let mut keys = vec![("volumes", json!([volume]).to_string())];
     keys.extend((!is_postgres).then(|| ("environment", json!({ "MYSQL_HOME": MOUNTED_AT }).to_string())));
-    // Sessions to a published port would pass the relay by, and Docker would take the relay's port.
-    keys.extend((!service.ports.is_empty()).then(|| ("ports", "!reset []".into())));
     keys
 }
 

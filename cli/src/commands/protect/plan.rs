@@ -30,6 +30,8 @@ pub(super) struct Plan {
     pub(super) release: ReleaseSpec,
     /// Those of 80 and 443 that are served.
     pub(super) ports: BTreeSet<u16>,
+    /// The other public TCP ports of jobs. They move with the site.
+    pub(super) other_ports: BTreeSet<u16>,
     /// Rules of the firewall for whatever else is public now.
     pub(super) open: BTreeSet<String>,
     pub(super) ssh_port: Option<u16>,

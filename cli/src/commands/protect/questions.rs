@@ -50,6 +50,7 @@ pub(super) async fn choices(
     };
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
     Ok(Choices {
+        statuses: Default::default(),
         servers,
         addresses: [].into(),
         domains,

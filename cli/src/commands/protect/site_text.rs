@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
-use stead_proto::limits::NAME_BYTES_MAX;
+use stead_proto::limits::{NAME_BYTES_MAX, SERVICES_MAX};
 use stead_proto::site::values::is_within;
 use stead_proto::site::{Reload, dns};
 
@@ -29,6 +29,8 @@ pub(super) struct Choices {
     pub(super) addresses: BTreeMap<Name, IpAddr>,
     /// The main one first.
     pub(super) domains: Vec<String>,
+    /// The status of each one's front page today, as far as that is known.
+    pub(super) statuses: BTreeMap<String, u16>,
     pub(super) dns: String,
     pub(super) zone: String,
     pub(super) dns_server: Option<String>,
@@ -60,6 +62,11 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         text.text += "# The domain points only to these. Change them if a server gets another address.\n";
     }
     text.text.extend(choices.addresses.iter().map(|(name, address)| address_line(name, *address) + "\n"));
+    text.section(
+        "The site stays up if the two other servers are lost, one after the other.",
+        "charter",
+        &[("last_server", "true".into())],
+    );
     text.certificates(plan, choices);
     text.data(plan, choices);
     text.release(plan, choices);
@@ -67,7 +74,8 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
     if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
         text.section("", "watch", &[("ssh_port", port.to_string())]);
     }
-    let ports = plan.ports.iter().map(u16::to_string).chain(plan.open.iter().cloned());
+    let ports =
+        plan.ports.iter().chain(&plan.other_ports).map(u16::to_string).chain(plan.open.iter().cloned());
     let allow = list(&Vec::from_iter(["ssh".into()].into_iter().chain(ports)));
     text.section(
         "These ports were open before. All others are closed: remove what you do not need.",
@@ -112,7 +120,6 @@ impl Text {
     fn services(&mut self, plan: &Plan, choices: &Choices) -> Vec<String> {
         let url = if plan.ports.contains(&443) { "https://127.0.0.1:443/" } else { "http://127.0.0.1:80/" };
         let host = quoted(choices.domains.first().map_or("", String::as_str));
-        // The front page needs the database, so the check outlasts its failover.
         let check = [
             ("check", format!("{{ http = \"{url}\", host = {host}, expect = [200, 499] }}")),
             ("every", quoted("1s")),
@@ -132,10 +139,8 @@ impl Text {
         let mut comment =
             "These run only on the server that serves the site, so nothing is done twice: see docs/jobs.md.";
         for job in &plan.jobs {
-            let target = match &job.target {
-                JobTarget::Unit(unit) => ("unit", quoted(unit)),
-                JobTarget::Container(container) => ("container", quoted(container)),
-            };
+            let kind = if matches!(job.target, JobTarget::Unit(_)) { "unit" } else { "container" };
+            let target = (kind, quoted(job.target.name()));
             let (name, mut keys) = (self.name("service", &job.name), vec![("run", quoted("holder")), target]);
             if plan.front().is_some_and(|front| std::ptr::eq(front, job)) {
                 keys.extend(check.clone());
@@ -144,7 +149,36 @@ impl Text {
             self.section(std::mem::take(&mut comment), &format!("service.{name}"), &keys);
             self.jobs.push((job.target.clone(), name));
         }
+        if plan.front().is_some() {
+            needed.extend(self.front_pages(url, choices));
+        }
         needed
+    }
+
+    /// A proxy answers 404 for an application that does not run. Returns the names of the services.
+    fn front_pages(&mut self, url: &str, choices: &Choices) -> Vec<String> {
+        let (mut names, mut comment) =
+            (Vec::new(), "On that server, the front page of each name must work as it does today.");
+        let known = choices.domains.iter().filter_map(|domain| choices.statuses.get_key_value(domain));
+        let room = SERVICES_MAX.saturating_sub(self.jobs.len() + 1);
+        for (domain, status) in known.filter(|(_, status)| (200..404).contains(*status)).take(room) {
+            let check = format!(
+                "{{ http = \"{url}\", host = {}, expect = [200, {}] }}",
+                quoted(domain),
+                status.max(&399)
+            );
+            let keys = [
+                ("run", quoted("holder")),
+                ("check", check),
+                ("every", quoted("1s")),
+                ("timeout", quoted("10s")),
+                ("rise", "1".into()),
+            ];
+            let name = self.name("service", domain);
+            self.section(std::mem::take(&mut comment), &format!("service.{name}"), &keys);
+            names.push(name);
+        }
+        names
     }
 
     fn endpoint(&mut self, plan: &Plan, choices: &Choices, needed: &[String]) {
@@ -161,12 +195,16 @@ impl Text {
             domains.get(1..).filter(|aliases| !aliases.is_empty()).map(|aliases| ("aliases", list(aliases))),
         );
         keys.extend([
-            ("ports", format!("{:?}", Vec::from_iter(&plan.ports))),
+            ("ports", format!("{:?}", Vec::from_iter(plan.ports.iter().chain(&plan.other_ports)))),
             ("services", list(needed)),
             ("dns", dns),
+            ("lease", quoted("2s")),
+            ("patience", quoted("auto")),
+            ("start", quoted("once")),
+            ("home", quoted(&choices.servers[0])),
         ]);
         self.section(
-            "Where visitors arrive. Each server forwards them to the one that serves the site.",
+            "Where visitors arrive. Each server forwards them to the one that serves the site. For the last four keys, see docs/your-server.md.",
             &format!("endpoint.{ENDPOINT}"),
             &keys,
         );
@@ -204,6 +242,7 @@ impl Text {
                         .into_iter()
                         .chain(ports.next().map(|port| ("port", port.to_string()))),
                 );
+                keys.push(("relay", "false".into()));
                 ("database", self.name("data", &place.user))
             } else {
                 let is_directory = place.fate.is_directory();

@@ -407,7 +407,11 @@ impl Steps<'_> {
 
     /// What the operator must do for an application outside containers, unless he has done it.
     fn settings_to_change(&self, reached: Stage) -> Option<String> {
-        let spec = self.site().databases.values().find(|spec| spec.installation.bridged().is_none())?;
+        let spec = self
+            .site()
+            .databases
+            .values()
+            .find(|spec| !spec.is_direct && spec.installation.bridged().is_none())?;
         let settings = &self.first.survey.database_settings;
         // A setting that cannot be found is asked for once. The agent reports each session that bypasses the relay.
         if settings.iter().any(|setting| setting.names_relay)

@@ -307,6 +307,7 @@ fn survey(lines: &str) -> Survey {
 
 fn site_of(plan: &Plan) -> SiteFile {
     let choices = Choices {
+        statuses: [("www.example.org".into(), 200)].into(),
         servers: ["old", "new", "tiny"].map(String::from),
         domains: plan.names.iter().cloned().collect(),
         addresses: [("old", 1), ("new", 2)]
