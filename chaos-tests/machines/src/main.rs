@@ -42,7 +42,7 @@ use std::time::Instant;
 use std::{iter, panic, thread};
 use world::World;
 
-const PROTECT: &str = "protect";
+const GROUPS: [&str; 2] = ["protect", "life"];
 
 /// Run the shipped program on whole Debian machines. Needs root.
 #[derive(Debug, Parser)]
@@ -97,10 +97,9 @@ fn run(options: &Options) -> anyhow::Result<()> {
     let directory = std::path::absolute(target.join("machines"))?;
     let is_chosen = |scenario: &&Scenario| {
         options.names.is_empty()
-            || options
-                .names
-                .iter()
-                .any(|name| name == scenario.name || (name == PROTECT && scenario.name.starts_with(PROTECT)))
+            || options.names.iter().any(|name| {
+                name == scenario.name || (GROUPS.contains(&name.as_str()) && scenario.name.starts_with(name))
+            })
     };
     let mut runs: Vec<(&Scenario, Debian)> = Vec::new();
     for scenario in SCENARIOS.iter().filter(is_chosen) {
@@ -123,7 +122,7 @@ fn scenario_names() -> PossibleValuesParser {
     SCENARIOS
         .iter()
         .map(|scenario| PossibleValue::new(scenario.name).help(scenario.about))
-        .chain([PossibleValue::new(PROTECT).help("All whose names begin so")])
+        .chain(GROUPS.map(|group| PossibleValue::new(group).help("All whose names begin so")))
         .collect::<Vec<_>>()
         .into()
 }

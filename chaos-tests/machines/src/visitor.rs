@@ -32,6 +32,8 @@ pub(crate) enum Habit {
     ReadsAndWrites,
     /// Reloads after three seconds, so that one request to a lost server does not count as a long outage.
     ReadsImpatiently,
+    /// Reads and writes at this server, whatever the domain says.
+    Of(&'static str),
 }
 
 /// Visits until it is dropped.
@@ -48,6 +50,10 @@ impl Visitor {
         Self::with_habit(laptop, site, Habit::ReadsAndWrites)
     }
 
+    pub(crate) fn of_server(laptop: &Laptop, site: &'static Site, server: &'static str) -> Self {
+        Self::with_habit(laptop, site, Habit::Of(server))
+    }
+
     pub(crate) fn with_habit(laptop: &Laptop, site: &'static Site, habit: Habit) -> Self {
         let (sender, news) = mpsc::channel();
         let shell = laptop.shell.clone();
@@ -57,7 +63,10 @@ impl Visitor {
 
     /// Waits until new visits succeed again and again, and returns the server that answers them.
     pub(crate) fn wait_until_served(&mut self) -> anyhow::Result<String> {
-        let now = Instant::now();
+        self.wait_until_served_since(Instant::now())
+    }
+
+    pub(crate) fn wait_until_served_since(&mut self, now: Instant) -> anyhow::Result<String> {
         until("the visitor is served", PATIENCE_SECONDS, || {
             self.visits.extend(self.news.try_iter());
             let latest = self.visits.iter().rev().take_while(|visit| visit.begun > now).take(GOOD_IN_A_ROW);
@@ -72,11 +81,8 @@ impl Visitor {
 
     /// Prints the visits since the last report, and returns those that failed.
     pub(crate) fn report(&mut self, during: &str) -> Vec<String> {
-        let visits = self.visits.get(self.reported..).unwrap_or_default();
-        // A pause may have begun with the last visit before these.
-        let pause = pauses(self.visits.get(self.reported.saturating_sub(1)..).unwrap_or_default()).max();
-        let pause = pause.unwrap_or_default().as_secs_f64();
-        self.reported = self.visits.len();
+        let (first, pause) = (self.reported, self.take_longest_wait().as_secs_f64());
+        let visits = self.visits.get(first..).unwrap_or_default();
         let failures: Vec<String> = visits.iter().filter_map(|visit| visit.result.clone().err()).collect();
         println!(
             "{during}: {} of {} requests failed; at most {pause:.1} s between two answers",
@@ -84,6 +90,13 @@ impl Visitor {
             visits.len()
         );
         failures
+    }
+
+    /// The longest time between two answers since the last call or report.
+    pub(crate) fn take_longest_wait(&mut self) -> Duration {
+        // A pause may have begun with the last visit before these.
+        let first = std::mem::replace(&mut self.reported, self.visits.len()).saturating_sub(1);
+        pauses(self.visits.get(first..).unwrap_or_default()).max().unwrap_or_default()
     }
 
     /// The sum of all times between two answers that were longer than a slow page.
@@ -123,7 +136,7 @@ fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit
     for number in 0..VISITS_MAX {
         let (begun, text) = (
             Instant::now(),
-            (number % 2 == 1 && habit == Habit::ReadsAndWrites).then(|| format!("text-{number}")),
+            (number % 2 == 1 && habit != Habit::ReadsImpatiently).then(|| format!("text-{number}")),
         );
         let result = request(shell, site, habit, text.as_deref())
             .map_err(|error| format!("request {number}: {error:#}"));
@@ -148,6 +161,9 @@ fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyh
         if habit == Habit::ReadsImpatiently { "3" } else { "30" },
     ]);
     curl.args(["--write-out", "\n%{http_code} %header{x-server}"]);
+    if let Habit::Of(server) = habit {
+        curl.args(["--connect-to", &format!("::{server}:")]);
+    }
     match text {
         Some(text) => curl.args([
             "--data",

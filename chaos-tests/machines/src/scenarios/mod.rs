@@ -265,6 +265,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::replace(world, &cases::COMPOSE_SHOP),
     ),
     on_trixie(
+        "life-unit",
+        "Ordinary acts on a protected Django site and on its twin; then faults that last",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        |world| protect::life::play(world, &protect::life::OF_UNIT),
+    ),
+    on_trixie("life-php", "The same for Debian's WordPress", cases::BLOG_IMAGES, |world| {
+        protect::life::play(world, &protect::life::OF_PHP)
+    }),
+    on_trixie("life-compose", "The same for WordPress in Compose", cases::COMPOSE_BLOG_IMAGES, |world| {
+        protect::life::play(world, &protect::life::OF_COMPOSE)
+    }),
+    on_trixie(
         "story",
         "A power cut, a reboot of all servers, a sync and a drill send at most six notifications",
         cases::SHOP_IMAGES,

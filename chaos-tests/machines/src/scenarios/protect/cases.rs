@@ -1,6 +1,6 @@
-//! The eight sites that `stead protect` is tried on.
+//! The sites that `stead protect` is tried on.
 
-use crate::host::until;
+use crate::host::{bash, output_of, until};
 use crate::image::{Image, SERVER};
 use crate::laptop::{self, Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
@@ -16,6 +16,9 @@ const EMPTY_FOR_BLOG: Image = Image::offering(
     "empty-for-blog",
     "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree",
 );
+
+const EMPTY_FOR_SHOP: Image =
+    Image::offering("empty-for-shop", "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3");
 
 const EMPTY_WITHOUT_NGINX: Image = Image::offering(
     "empty-without-nginx",
@@ -151,6 +154,9 @@ pub(crate) const SHOP: Case = Case {
         "/etc/caddy/Caddyfile /etc/systemd/system/shop.service",
     )
 };
+pub(crate) const SHOP_BEHIND_NGINX_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::SHOP.image, EMPTY_FOR_SHOP, SERVER];
+pub(crate) const SHOP_BEHIND_NGINX: Case = native(&sites::SHOP, &EMPTY_FOR_SHOP, "/srv/shop/settings.py");
 pub(crate) const WIKI_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::MEDIAWIKI.image, EMPTY_WITHOUT_NGINX, SERVER];
 pub(crate) const WIKI: Case = native(
@@ -174,6 +180,30 @@ pub(super) fn trust_ca(laptop: &Laptop, server: &Shell) -> anyhow::Result<()> {
 }
 
 impl Case {
+    /// Boots a machine that serves the site.
+    pub(super) fn add_first_server(
+        &self,
+        world: &mut World,
+        laptop: &Laptop,
+        name: &'static str,
+    ) -> anyhow::Result<Shell> {
+        let server = world.add(name, &self.site.image)?;
+        let (from, to) = (world.images.root(self.packed.0), world.machine(name)?.root.join("var/tmp/images"));
+        for (image, packages, paths) in self.packed.1 {
+            let mut pack = bash(include_str!("../../sites/pack.sh"));
+            output_of(
+                pack.env("FROM", &from)
+                    .env("TO", to.join(image))
+                    .env("PACKAGES", packages)
+                    .env("PATHS", paths),
+            )?;
+        }
+        self.site.install_on(laptop, &server, name)?;
+        // The machines' own repository, and the default page of nginx.
+        server.run("mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; rm -rf /var/www/html")?;
+        Ok(server)
+    }
+
     pub(super) fn add_standby(
         &self,
         world: &mut World,

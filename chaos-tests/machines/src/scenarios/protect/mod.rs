@@ -2,10 +2,11 @@
 
 pub(super) mod cases;
 pub(super) mod interrupted;
+pub(super) mod life;
 pub(super) mod story;
 
 use super::{HOLDER, SERVERS};
-use crate::host::{bash, output_of, until};
+use crate::host::until;
 use crate::image::SERVER;
 use crate::laptop::{Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
@@ -79,21 +80,8 @@ pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<
 
 impl Scene {
     fn boot(world: &mut World, case: &'static Case) -> anyhow::Result<Self> {
-        let (laptop, web1) = (Laptop::boot(world)?, world.add("web1", &case.site.image)?);
-        let (from, to) =
-            (world.images.root(case.packed.0), world.machine("web1")?.root.join("var/tmp/images"));
-        for (name, packages, paths) in case.packed.1 {
-            let mut pack = bash(include_str!("../../sites/pack.sh"));
-            output_of(
-                pack.env("FROM", &from)
-                    .env("TO", to.join(name))
-                    .env("PACKAGES", packages)
-                    .env("PATHS", paths),
-            )?;
-        }
-        case.site.install_on(&laptop, &web1, "web1")?;
-        // The machines' own repository, and the default page of nginx.
-        web1.run("mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; rm -rf /var/www/html")?;
+        let laptop = Laptop::boot(world)?;
+        let web1 = case.add_first_server(world, &laptop, "web1")?;
         if case.ticks.is_empty() {
             web1.run(include_str!("../../sites/ticks.sh"))?;
         }
@@ -120,15 +108,7 @@ impl Scene {
         ensure!(protect.replace("cloudflare", DNS_SERVICE) == PROTECT, "the README has another command");
         self.laptop.enter(check)?;
         let begun = Instant::now();
-        let mut screen = self.laptop.try_to_enter(PROTECT)?;
-        if screen.text.contains("One change is left for you") {
-            ensure!(
-                screen.exit_code == Some(3) && screen.text.contains(", line "),
-                "it does not name the line"
-            );
-            self.web1.run(self.case.site.use_relay)?;
-            screen = self.laptop.try_to_enter(PROTECT)?;
-        }
+        let screen = self.laptop.try_to_enter(PROTECT)?;
         ensure!(screen.text.contains("a drill has passed"), "`protect` has not finished");
         ensure!(screen.exit_code == Some(0), "`stead away` does not say yes");
         self.laptop.enter("stead notify --test")?;
@@ -164,7 +144,7 @@ impl Scene {
             let running = web2.run("docker ps --format '{{.Names}}'")?;
             ensure!(running.lines().all(|name| name.ends_with("-db-1")), "the standby runs {running}");
             // A container of another network reaches the address, and gets no answer.
-            let port = if site.list_writes.contains("psql") { 5432 } else { 3306 };
+            let port = if site.list_writes.contains("psql") { 6432 } else { 3306 };
             // MariaDB speaks first, and PostgreSQL answers this request for TLS.
             let stranger = format!(
                 "timeout 5 bash -c 'exec 3<> /dev/tcp/10.213.213.1/{port}; printf \"\\0\\0\\0\\10\\4\\322\\26\\57\" >&3; head -c 1 <&3' | wc -c"

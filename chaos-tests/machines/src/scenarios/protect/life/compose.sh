@@ -1,0 +1,24 @@
+uploads=/var/lib/docker/volumes/blog_html/_data/wp-content/uploads
+cd /srv/blog
+app() { docker compose "$1" wordpress; }
+proxy() { docker compose "$1" nginx; }
+database() { docker compose "$1" db; }
+sql() { docker compose exec -T db mariadb -uwordpress -pblog wordpress; }
+dump() { docker compose exec -T db mariadb-dump --single-transaction -uwordpress -pblog wordpress "$@"; }
+crash_app() { kill -KILL "$(docker inspect --format '{{.State.Pid}}' blog-wordpress-1)"; }
+new_code() { echo "// $RANDOM" >> /var/lib/docker/volumes/blog_html/_data/wp-config.php; }
+break_app() { docker rm --force blog-wordpress-1; }
+break_database() { docker rm --force blog-db-1; }
+repair_database() { docker compose create db; }
+
+act_down_and_up() { docker compose down; docker compose up --detach; }
+act_make_app_anew() { docker compose up --detach --force-recreate wordpress nginx; }
+act_restart_docker() { systemctl restart docker; }
+act_prune() { docker system prune --all --force; }
+# As with a migration that fails, the new container must not start by itself.
+act_make_app_anew_and_start_it_later() {
+    docker compose create --force-recreate wordpress; sleep 8
+    state=$(docker inspect --format '{{.State.Status}}' blog-wordpress-1)
+    docker compose up --detach; proxy restart
+    [ "$state" = created ]
+}

@@ -1,0 +1,170 @@
+//! The same ordinary acts on a protected server and on its twin without stead. Then faults that last, which must still move the site.
+//!
+//! `STEAD_SEED` chooses the order of the acts, and `STEAD_ACTS` has words of which their names must have one.
+
+use super::cases::{self, Case};
+use super::{HOLDER, Scene};
+use crate::host::until;
+use crate::laptop::PATIENCE_SECONDS;
+use crate::machine::Shell;
+use crate::visitor::Visitor;
+use crate::world::World;
+use anyhow::{Context as _, ensure};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+/// How much longer visitors may wait than without stead.
+const EXTRA_MAX: Duration = Duration::from_secs(1);
+const BETWEEN_LOSSES: Duration = Duration::from_secs(60);
+const TWIN: &str = "twin";
+
+/// A site, and the script with the commands that the acts need.
+pub(crate) struct Life(&'static Case, &'static str);
+
+pub(crate) const OF_UNIT: Life = Life(&cases::SHOP_BEHIND_NGINX, include_str!("shop.sh"));
+pub(crate) const OF_PHP: Life = Life(&cases::BLOG, include_str!("blog.sh"));
+pub(crate) const OF_COMPOSE: Life = Life(&cases::COMPOSE_BLOG, include_str!("compose.sh"));
+
+struct Day {
+    scene: Scene,
+    /// Defines all acts.
+    script: String,
+    /// The goals that were missed.
+    misses: Vec<String>,
+}
+
+pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Result<()> {
+    let mut scene = Scene::boot(world, case)?;
+    scene.protect()?;
+    scene.laptop.edit_site("home = \"web1\"", "home = \"web1\"\nhome_after = \"10s\"")?;
+    scene.laptop.enter("stead apply site.toml --yes")?;
+    let mut day = Day { scene, script: [commands, include_str!("acts.sh")].concat(), misses: Vec::new() };
+    day.compare_with_twin(world)?;
+    day.come_home(world)?;
+    day.lose_the_others(world)?;
+    day.break_for_good(world)?;
+    ensure!(day.misses.is_empty(), "missed:\n{}", day.misses.join("\n"));
+    Ok(())
+}
+
+impl Day {
+    fn compare_with_twin(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let (case, laptop) = (self.scene.case, &self.scene.laptop);
+        case.add_first_server(world, laptop, TWIN)?;
+        let mut of_twin = Visitor::of_server(laptop, case.site, TWIN);
+        for act in acts(&self.script) {
+            // Both at once, so that they have the same load.
+            self.longest_waits(&mut of_twin)?;
+            let logins = [self.log_in("web1", &act)?, self.log_in(TWIN, &act)?];
+            let [with, without] = logins.map(|login| login.wait_with_output());
+            let (with, without) = (with?, without?);
+            let [waited, usual] = self.longest_waits(&mut of_twin)?;
+            let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
+            println!("{line}");
+            if with.status != without.status {
+                let said = String::from_utf8_lossy(&with.stderr);
+                self.misses.push(format!(
+                    "{act}: {}, and {} without stead: {}",
+                    with.status,
+                    without.status,
+                    said.trim()
+                ));
+            }
+            self.misses.extend((waited > usual + EXTRA_MAX).then_some(line));
+            ensure!(self.scene.laptop.status(HOLDER)? == "web1", "{act} has moved the site");
+        }
+        self.scene.visitor.check_writes(case.site, &self.scene.web1)?;
+        world.machine(TWIN)?.lose_power()
+    }
+
+    /// Since the last call, with and without stead.
+    fn longest_waits(&mut self, of_twin: &mut Visitor) -> anyhow::Result<[Duration; 2]> {
+        let since = Instant::now();
+        self.scene.visitor.wait_until_served_since(since)?;
+        of_twin.wait_until_served_since(since).context("without stead")?;
+        Ok([self.scene.visitor.take_longest_wait(), of_twin.take_longest_wait()])
+    }
+
+    fn log_in(&self, server: &str, act: &str) -> anyhow::Result<Child> {
+        let mut ssh = self.scene.laptop.shell.bounded("ssh");
+        ssh.args([server, &format!("set -eo pipefail\n{}\nact_{act}", self.script)]);
+        Ok(ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?)
+    }
+
+    fn come_home(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let Scene { laptop, visitor, case, .. } = &mut self.scene;
+        laptop.try_to_enter("stead status")?;
+        laptop.try_to_enter("stead accept web1")?;
+        laptop.enter("stead sync --yes")?;
+        laptop.wait_for("stead status")?;
+        laptop.wait_for("echo exit | ssh -tt web2 | grep 'is served by web1'")?;
+        if !case.packed.1.is_empty() {
+            let web2 = world.machine("web2")?.shell()?;
+            web2.run("docker system prune --all --force")?;
+            until("the standby has its containers again", PATIENCE_SECONDS, || {
+                web2.run("journalctl --unit stead --grep 'made the missing containers again'")
+            })?;
+            laptop.wait_for("stead status")?;
+        }
+        world.machine("web1")?.reboot()?;
+        laptop.wait_for("stead incidents --json | grep 'its home web1 is well again'")?;
+        ensure!(visitor.wait_until_served()? == "web1");
+        visitor.report("during a reboot and the way home");
+        laptop.wait_for("stead status").map(drop)
+    }
+
+    fn lose_the_others(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let Scene { laptop, visitor, .. } = &mut self.scene;
+        world.machine("tiny")?.lose_power()?;
+        std::thread::sleep(BETWEEN_LOSSES);
+        laptop.try_to_enter("stead status")?;
+        world.machine("web2")?.lose_power()?;
+        laptop.wait_for_status("/databases/0/state", "unprotected")?;
+        ensure!(visitor.wait_until_served()? == "web1");
+        visitor.report("while the two other servers were lost");
+        laptop.try_to_enter("stead status")?;
+        for server in ["tiny", "web2"] {
+            world.machine(server)?.boot()?;
+        }
+        laptop.wait_for("stead status").map(drop)
+    }
+
+    fn break_for_good(&mut self, world: &mut World) -> anyhow::Result<()> {
+        let [web1, web2] = [world.machine("web1")?.shell()?, world.machine("web2")?.shell()?];
+        self.expect_move(&web1, "break_database", "web2")?;
+        // The edit keeps the site from going home, and the restart makes web1 forget that its application has failed.
+        self.scene.laptop.edit_site("home_after = \"10s\"", "")?;
+        self.scene.laptop.enter("stead apply site.toml --yes --allow-failing-checks")?;
+        web1.run(&format!("{}\nrepair_database; systemctl restart stead", self.script))?;
+        self.scene.laptop.wait_for_status("/databases/0/state", "protected")?;
+        self.expect_move(&web2, "break_app", "web1")?;
+        self.scene.laptop.try_to_enter("stead incidents")?;
+        self.scene.visitor.check_writes(self.scene.case.site, &web1)
+    }
+
+    /// Nobody is logged in for this.
+    fn expect_move(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
+        let visitor = &mut self.scene.visitor;
+        visitor.wait_until_served()?;
+        visitor.take_longest_wait();
+        holder.run(&format!("{}\n{fault}", self.script))?;
+        until("the site has moved", PATIENCE_SECONDS, || {
+            ensure!(visitor.wait_until_served()? == next);
+            Ok(())
+        })?;
+        visitor.report(&format!("after {fault}"));
+        Ok(())
+    }
+}
+
+/// In the order of the seed.
+fn acts(script: &str) -> Vec<String> {
+    let [seed, words] = ["STEAD_SEED", "STEAD_ACTS"].map(|name| std::env::var(name).unwrap_or_default());
+    let names = script.lines().filter_map(|line| Some(line.strip_prefix("act_")?.split_once("()")?.0));
+    let mut all = Vec::from_iter(
+        names.filter(|name| words.split(' ').any(|word| name.contains(word))).map(String::from),
+    );
+    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((&seed, name)));
+    all
+}

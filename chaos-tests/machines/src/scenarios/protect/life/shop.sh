@@ -1,0 +1,15 @@
+uploads=/srv/shop/uploads
+app() { systemctl "$1" shop; }
+proxy() { systemctl "$1" nginx; }
+database() { systemctl "$1" postgresql "postgresql@$(ls /etc/postgresql)-main"; }
+sql() { PGPASSWORD=shop psql --quiet --set ON_ERROR_STOP=1 --host 127.0.0.1 shop shop; }
+dump() { PGPASSWORD=shop pg_dump --host 127.0.0.1 --username shop ${1:+--table "$1"} shop; }
+crash_app() { systemctl kill --signal KILL shop; }
+new_code() { echo "# $RANDOM" >> /srv/shop/urls.py; }
+break_app() { chmod 0 /usr/bin/gunicorn; crash_app; }
+break_database() { chmod a-x /usr/lib/postgresql/*/bin/postgres; database stop; }
+repair_database() { chmod a+x /usr/lib/postgresql/*/bin/postgres; }
+
+act_reload_app() { app reload; }
+act_upgrade_of_proxy() { dpkg-reconfigure --frontend noninteractive nginx nginx-common; }
+act_upgrade_of_database() { dpkg-reconfigure --frontend noninteractive "postgresql-$(ls /etc/postgresql)"; }
