@@ -1,7 +1,7 @@
 //! Samples of the site's release, and of a sync.
 
 use stead_proto::features::release::listing::{
-    Blob, Content, Difference, DifferenceKind, Entry, Image, Listing, Unit,
+    Blob, Content, Details, Difference, DifferenceKind, Entry, Fidelity, Image, Listing, Unit,
 };
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::features::release::{
@@ -84,6 +84,7 @@ fn listing(samples: &mut Samples) {
         user: "u".into(),
         group: "g".into(),
         modified_unix_s: 70_000,
+        details: None,
     };
     let (unit, image) =
         (Unit { is_enabled: true, user: Some("u".into()) }, Image { digest: [8; 32], archive: Some(BLOB) });
@@ -93,7 +94,19 @@ fn listing(samples: &mut Samples) {
         packages: [("c".into(), "8.2".into())].into(),
         units: [("d".into(), unit.clone())].into(),
         images: [("e".into(), image.clone())].into(),
+        fidelity: Fidelity::Basic,
     };
+    let details = Details { attributes: vec![1], first_name: Some(b"/a".into()) };
+    let linked = Entry { details: Some(details.clone().into()), ..entry.clone() };
+    let full = Listing {
+        files: [(b"/b".into(), linked.clone())].into(),
+        fidelity: Fidelity::Full,
+        ..Listing::default()
+    };
+    samples.add_all("release::Fidelity", every!(Fidelity: Basic; Full;), LIMIT);
+    samples.add("release::Details", details, LIMIT);
+    samples.add("release::Entry::details", linked, LIMIT);
+    samples.add("release::Listing::fidelity with its fingerprint", (full.fingerprint(), full), LIMIT);
     samples.add_all("release::Content", every!(Content: Directory; File(BLOB); Link(b"b".into());), LIMIT);
     samples.add_all(
         "release::DifferenceKind",

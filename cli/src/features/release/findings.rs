@@ -36,7 +36,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut parts = facts.statuses().flat_map(|(_, status)| &status.rungs);
     if let Some(part) = parts.find(|part| part.part == PART) {
         let text = format!("In the release, {}.", terminal_safe(&part.cost));
-        let remedy = "Set them on each server after each sync, and run `stead drill`.";
+        let remedy = "Upgrade stead on all servers. Until then, set them on each server after each sync.";
         found.push(Unchecked.finding(Kind::Release, text).remedy(remedy));
     }
     found

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use stead_proto::features::release::listing::{Entry, Listing, is_account};
+use stead_proto::features::release::listing::{Entry, is_account};
 
 use super::Error;
 use super::system::run;
@@ -27,18 +27,17 @@ impl Accounts {
         Ok((self.users.id_of(&entry.user)?, self.groups.id_of(&entry.group)?))
     }
 
-    /// Adds those that a listing names and this server lacks. Nobody can log in with them.
-    pub(super) async fn add_missing(listing: &Listing) -> Result<Self, Error> {
+    /// Adds those that this server lacks. Nobody can log in with them.
+    pub(super) async fn add_missing(
+        mut users: BTreeSet<String>,
+        groups: &BTreeSet<String>,
+    ) -> Result<Self, Error> {
         let known = Self::read()?;
-        let of_units = listing.units.values().filter_map(|unit| unit.user.as_ref());
-        let mut users = BTreeSet::from_iter(listing.files.values().map(|entry| &entry.user).chain(of_units));
         users.retain(|user| known.users.id_of(user).is_err());
-        let groups =
-            BTreeSet::from_iter(listing.files.values().map(|entry| &entry.group).chain(users.clone()));
-        for group in groups.into_iter().filter(|group| known.groups.id_of(group).is_err()) {
+        for group in groups.union(&users).filter(|group| known.groups.id_of(group).is_err()) {
             run("groupadd", ["--system", group]).await?;
         }
-        for user in users {
+        for user in &users {
             run(
                 "useradd",
                 ["--system", "--no-create-home", "--shell=/usr/sbin/nologin", "--gid", user, user],
@@ -52,11 +51,15 @@ impl Accounts {
 impl Table {
     fn read(path: &str) -> Result<Self, Error> {
         let bytes = fs::read(path).map_err(Error::at(path))?;
+        Ok(Self::parse(&String::from_utf8_lossy(&bytes)))
+    }
+
+    pub(super) fn parse(text: &str) -> Self {
         let row = |line: &str| {
             let mut fields = line.split(':');
             Some((fields.next().filter(|name| is_account(name))?.into(), fields.nth(1)?.parse().ok()?))
         };
-        Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(row).collect()))
+        Self(text.lines().filter_map(row).collect())
     }
 
     pub(super) fn name_of(&self, id: u32) -> String {
@@ -64,7 +67,7 @@ impl Table {
         named.map_or_else(|| id.to_string(), |(name, _)| name.clone())
     }
 
-    fn id_of(&self, name: &str) -> Result<u32, Error> {
+    pub(super) fn id_of(&self, name: &str) -> Result<u32, Error> {
         self.0.get(name).copied().or_else(|| name.parse().ok()).ok_or_else(|| Error::Account(name.into()))
     }
 }

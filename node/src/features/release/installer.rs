@@ -3,7 +3,7 @@
 //! **Invariant.** While the file `installation` exists, the server may have half a release, and [`undo`] restores the earlier one.
 //! Only a passed test or a finished [`undo`] removes that file. New packages and accounts stay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
@@ -17,9 +17,11 @@ use stead_proto::site::Site;
 use tokio::process::Command;
 
 use super::accounts::Accounts;
+use super::attributes::ListedAttributes;
 use super::scan::Scanner;
 use super::store::Store;
 use super::{Error, image_archive, swap, system};
+use crate::base::attributes::{ACL_GROUP, ACL_USER};
 use crate::base::program;
 
 const INSTALLATION: &str = "installation";
@@ -85,8 +87,8 @@ pub async fn install(directory: &Path) -> Result<(), Error> {
     let scope = Scope::of(&site).filter(|scope| release.permits(scope, &wanted)).ok_or(Error::Foreign)?;
     // Packages bring accounts, units and files of their own.
     system::install_packages(&wanted.packages).await?;
-    let accounts = Accounts::add_missing(&wanted).await?;
-    let own = Scanner::default().scan(&scope, wanted.salt).await?;
+    let accounts = add_accounts(&wanted).await?;
+    let own = Scanner::default().scan(&scope, wanted.salt, wanted.fidelity).await?;
     let files = swap::Journal::stage(&store, &accounts, &steps::between(&scope, &own, &wanted)?)?;
     let mut images = BTreeMap::new();
     for (name, archive) in other_images(&own, &wanted) {
@@ -126,6 +128,18 @@ pub async fn undo(directory: &Path) -> Result<(), Error> {
     }
     result = result.and(system::restart(&spec, &journal.units).await);
     store.remove(INSTALLATION).and(result)
+}
+
+/// Those of its units, owners and ACLs.
+async fn add_accounts(listing: &Listing) -> Result<Accounts, Error> {
+    let mut users = BTreeSet::from_iter(listing.units.values().filter_map(|unit| unit.user.clone()));
+    let mut groups = BTreeSet::new();
+    for entry in listing.files.values() {
+        let attributes = ListedAttributes::of(entry)?;
+        users.extend(attributes.accounts(ACL_USER).chain([entry.user.as_str()]).map(String::from));
+        groups.extend(attributes.accounts(ACL_GROUP).chain([entry.group.as_str()]).map(String::from));
+    }
+    Accounts::add_missing(users, &groups).await
 }
 
 /// Waits for the installer that an earlier agent has started.

@@ -3,6 +3,7 @@
 //! `stead_proto::features::release` decides what belongs to it, what differs, whose turn it is, and whether a release works.
 
 mod accounts;
+mod attributes;
 mod compare;
 mod error;
 mod image_archive;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** No link is followed, so the application's user cannot bring a file of root's into the release.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _};
@@ -10,14 +10,13 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use stead_proto::features::release::listing::{
-    Blob, Content, DIRECTORY_MODE_BITS, Entry, FILE_MODE_BITS, Listing,
-};
+use stead_proto::features::release::listing::{Blob, Content, Entry, Fidelity, Listing};
 use stead_proto::features::release::scope::Scope;
 use stead_proto::id::Digest;
 use stead_proto::limits::{RELEASE_BYTES_MAX, RELEASE_FILES_MAX, RELEASE_PATH_BYTES_MAX};
 
 use super::accounts::Accounts;
+use super::attributes::ListedAttributes;
 use super::store::copy_and_hash;
 use super::{Error, system};
 use crate::base::disk::Stamp;
@@ -31,35 +30,48 @@ const DATABASE_FILES: [&str; 2] = ["PG_VERSION", "ibdata1"];
 pub(super) struct Scanner {
     /// By device and stamp.
     hashed: BTreeMap<(u64, Stamp), Blob>,
-    /// The first entry with rights or attributes that no listing has.
+    /// The first entry with rights or attributes that a listing of [`Fidelity::Basic`] lacks.
     pub(super) incomplete: Option<PathBuf>,
 }
 
 struct Walk<'a> {
     scope: &'a Scope,
+    fidelity: Fidelity,
     accounts: Accounts,
     earlier: &'a Scanner,
     next: Scanner,
     files: BTreeMap<Vec<u8>, Entry>,
+    /// The paths of each file that has several, by device and inode.
+    names: BTreeMap<(u64, u64), BTreeSet<Vec<u8>>>,
     bytes: u64,
 }
 
 impl Scanner {
     /// Blocks while it reads files.
-    pub(super) async fn scan(&mut self, scope: &Scope, salt: Digest) -> Result<Listing, Error> {
+    pub(super) async fn scan(
+        &mut self,
+        scope: &Scope,
+        salt: Digest,
+        fidelity: Fidelity,
+    ) -> Result<Listing, Error> {
         let spec = &scope.spec;
         Ok(Listing {
             salt,
-            files: self.files(scope)?,
+            fidelity,
+            files: self.files(scope, fidelity)?,
             packages: system::packages(&spec.packages).await?,
             units: system::units(&spec.units).await?,
             images: system::images(&spec.images).await?,
         })
     }
 
-    pub(super) fn files(&mut self, scope: &Scope) -> Result<BTreeMap<Vec<u8>, Entry>, Error> {
-        let (accounts, next) = (Accounts::read()?, Self::default());
-        let mut walk = Walk { scope, accounts, earlier: self, next, files: BTreeMap::new(), bytes: 0 };
+    pub(super) fn files(
+        &mut self,
+        scope: &Scope,
+        fidelity: Fidelity,
+    ) -> Result<BTreeMap<Vec<u8>, Entry>, Error> {
+        let (accounts, (next, files, names)) = (Accounts::read()?, Default::default());
+        let mut walk = Walk { scope, fidelity, accounts, earlier: self, next, files, names, bytes: 0 };
         for top in scope.tops().map(Path::new) {
             match no_follow::open_path(top.parent().unwrap_or(top)) {
                 Ok(parent) => walk.visit(&parent, top)?,
@@ -70,6 +82,7 @@ impl Scanner {
                 Err(error) => return Err(Error::at(top)(error)),
             }
         }
+        walk.mark_hard_links();
         let Walk { next, files, .. } = walk;
         *self = next;
         Ok(files)
@@ -97,14 +110,17 @@ impl Walk<'_> {
         let place = no_follow::path_of(parent).join(name);
         let found = place.symlink_metadata()?;
         let is_privileged = found.is_file() && found.mode() & 0o6000 != 0;
-        if self.next.incomplete.is_none()
-            && (is_privileged || attributes::has_any(&place))
-            && self.scope.has_content_of(bytes_of(path))
-        {
-            self.next.incomplete = Some(path.into());
+        // The site's data has its own way to the other servers.
+        let mut has_details =
+            (is_privileged || attributes::has_any(&place)) && self.scope.has_content_of(bytes_of(path));
+        if has_details && self.fidelity == Fidelity::Basic {
+            self.next.incomplete.get_or_insert_with(|| path.into());
+            has_details = false;
         }
         if found.is_dir() {
-            return self.read_directory(&open_directory(parent, name.as_bytes())?, path);
+            let directory = open_directory(parent, name.as_bytes())?;
+            self.read_directory(&directory, path)?;
+            return if has_details { self.add_attributes(path, &directory) } else { Ok(()) };
         }
         if DATABASE_FILES.iter().any(|file| name == *file) {
             return Err(io::Error::other(Error::Database(path.with_file_name(""))));
@@ -127,6 +143,14 @@ impl Walk<'_> {
                 self.next.hashed.insert((found.dev(), Stamp::of(&found)), blob);
             }
             self.add(path, Content::File(blob), &found);
+            // Otherwise the application's user could give his content the capabilities of another file.
+            let is_same = |now: Metadata| (now.dev(), Stamp::of(&now)) == (found.dev(), Stamp::of(&found));
+            if has_details
+                && let Some(file) = open_file(parent, name.as_bytes())?
+                && is_same(file.metadata()?)
+            {
+                self.add_attributes(path, &file)?;
+            }
         }
         Ok(())
     }
@@ -150,13 +174,41 @@ impl Walk<'_> {
             (self.accounts.users.name_of(found.uid()), self.accounts.groups.name_of(found.gid()))
         };
         let entry = Entry {
-            mode: found.mode() & if found.is_dir() { DIRECTORY_MODE_BITS } else { FILE_MODE_BITS },
+            mode: found.mode() & self.fidelity.mode_bits(&content),
             content,
             user,
             group,
             modified_unix_s: found.mtime().try_into().unwrap_or_default(),
+            details: None,
         };
+        if found.is_file() && found.nlink() > 1 && self.fidelity == Fidelity::Full {
+            self.names.entry((found.dev(), found.ino())).or_default().insert(bytes_of(path).into());
+        }
         self.files.insert(bytes_of(path).into(), entry);
+    }
+
+    fn add_attributes(&mut self, path: &Path, file: &File) -> io::Result<()> {
+        let listed =
+            ListedAttributes::encode(attributes::read(file)?, &self.accounts).map_err(io::Error::other)?;
+        if let Some(entry) = self.files.get_mut(bytes_of(path)).filter(|_| !listed.is_empty()) {
+            entry.details.get_or_insert_default().attributes = listed;
+        }
+        Ok(())
+    }
+
+    fn mark_hard_links(&mut self) {
+        for mut names in std::mem::take(&mut self.names).into_values() {
+            let first_name = names.pop_first().unwrap_or_default();
+            let Some(first) = self.files.get(&first_name).cloned() else { continue };
+            for name in names {
+                // It may have changed between two looks.
+                if let Some(entry) =
+                    self.files.get_mut(&name).filter(|entry| entry.could_be_linked_to(&first))
+                {
+                    entry.details.get_or_insert_default().first_name = Some(first_name.clone());
+                }
+            }
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use stead_proto::features::release::listing::{Blob, Listing};
 use stead_proto::features::release::scope::Scope;
 use stead_proto::id::Digest;
 use stead_proto::limits::LISTING_BYTES_MAX;
+use stead_proto::state::State;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 
@@ -66,10 +67,10 @@ impl Scans {
     pub(super) async fn run(&self, context: &Context, store: &Store) {
         let (mut wanted, mut scanner, mut served) = (self.wanted.subscribe(), Scanner::default(), 0);
         while let Ok(count) = wanted.wait_for(|count| *count > served).await.map(|count| *count) {
-            let (scope, store, begun) = (Scope::of(&context.state().site), store.clone(), Instant::now());
+            let (state, store, begun) = (context.state(), store.clone(), Instant::now());
             let is_first = self.done.borrow().is_none();
             let work = async move || {
-                let scanned = scan(&mut scanner, scope, &store).await;
+                let scanned = scan(&mut scanner, &state, &store).await;
                 Ok((scanner, scanned))
             };
             let scanned;
@@ -101,9 +102,9 @@ pub(super) async fn in_background<T: Send + 'static>(
     result.await.map_err(|_| Error::Crashed)?
 }
 
-async fn scan(scanner: &mut Scanner, scope: Option<Scope>, store: &Store) -> Result<Scanned, Error> {
-    let scope = scope.ok_or(Error::Changed)?;
-    let listing = scanner.scan(&scope, store.salt()?).await?;
+async fn scan(scanner: &mut Scanner, state: &State, store: &Store) -> Result<Scanned, Error> {
+    let scope = Scope::of(&state.site).ok_or(Error::Changed)?;
+    let listing = scanner.scan(&scope, store.salt()?, state.release_fidelity()).await?;
     let encoded = codec::encode(&listing, LISTING_BYTES_MAX).map_err(|_| Error::TooLarge)?;
     Ok(Scanned {
         fingerprint: listing.fingerprint(),

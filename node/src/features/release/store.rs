@@ -22,7 +22,6 @@ use std::path::{Path, PathBuf};
 use ring::digest::{Context, SHA256};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest as _, Sha256};
 use stead_proto::codec;
 use stead_proto::features::release::listing::{Blob, Listing};
 use stead_proto::id::Digest;
@@ -204,7 +203,7 @@ impl Store {
 }
 
 pub(super) fn blob_of(bytes: &[u8]) -> Blob {
-    Blob { digest: Sha256::digest(bytes).into(), bytes: bytes.len().try_into().unwrap_or(u64::MAX) }
+    copy_and_hash(bytes, io::sink()).expect("memory can be read")
 }
 
 pub(super) fn copy_and_hash(mut from: impl Read, mut to: impl Write) -> io::Result<Blob> {

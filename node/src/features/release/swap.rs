@@ -22,7 +22,9 @@ use stead_proto::features::release::steps::Step;
 
 use super::Error;
 use super::accounts::Accounts;
+use super::attributes::ListedAttributes;
 use super::store::{BLOCK_BYTES, Store};
+use crate::base::attributes::{self, Attributes};
 use crate::base::disk;
 use crate::base::no_follow::{self, is_absent, open_directory};
 
@@ -42,6 +44,7 @@ pub(super) struct Journal {
 enum Change {
     Replace { staging: usize, has_new: bool },
     SetRights { before: Rights, after: Rights },
+    SetAttributes { before: Attributes, after: Attributes },
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -77,6 +80,12 @@ impl Journal {
                         after: Rights { owner: accounts.owner_of(entry)?, mode: entry.mode },
                     }
                 }
+                Step::SetAttributes(entry) => {
+                    let before =
+                        no_follow::open_path(path).and_then(|directory| attributes::read(&directory));
+                    let after = ListedAttributes::of(entry)?.with_ids(accounts)?;
+                    Change::SetAttributes { before: before.map_err(Error::at(path))?, after }
+                }
                 Step::Replace(entry) => {
                     let mount = path.ancestors().skip(1).find_map(mount_of);
                     let staging = *by_mount.entry(mount).or_insert(opened.len());
@@ -86,8 +95,17 @@ impl Journal {
                         journal.stagings.push(directory.into());
                     }
                     if let (Some(entry), Some(directory)) = (entry, opened.get(staging)) {
-                        write(store, directory, number, entry, accounts.owner_of(entry)?)
-                            .map_err(Error::at(path))?;
+                        let first = entry
+                            .first_name()
+                            .and_then(|first| steps.binary_search_by_key(&first, |(path, _)| *path).ok());
+                        // Here, the two names may be on different file systems.
+                        if first.is_none_or(|first| {
+                            fs::hard_link(staged(directory, first), staged(directory, number)).is_err()
+                        }) {
+                            let attributes = ListedAttributes::of(entry)?.with_ids(accounts)?;
+                            write(store, directory, number, entry, accounts.owner_of(entry)?, &attributes)
+                                .map_err(Error::at(path))?;
+                        }
                     }
                     Change::Replace { staging, has_new: entry.is_some() }
                 }
@@ -110,6 +128,9 @@ impl Journal {
     pub(super) fn make_change(&self, number: usize) -> Result<(), Error> {
         self.with_change(number, |path, change| match *change {
             Change::SetRights { after, .. } => after.set(&no_follow::open_path(path)?),
+            Change::SetAttributes { ref after, .. } => {
+                attributes::replace(&no_follow::open_path(path)?, after)
+            }
             Change::Replace { staging, has_new } => {
                 let (new, replaced) = self.paths(staging, number, path);
                 if let Some(old) = Place::find(path)? {
@@ -122,10 +143,10 @@ impl Journal {
 
     pub(super) fn undo_change(&self, number: usize) -> Result<(), Error> {
         self.with_change(number, |path, change| match *change {
-            Change::SetRights { before, .. } => match no_follow::open_path(path) {
-                Err(error) if is_absent(&error) => Ok(()),
-                directory => before.set(&directory?),
-            },
+            Change::SetRights { before, .. } => if_present(path, |directory| before.set(directory)),
+            Change::SetAttributes { ref before, .. } => {
+                if_present(path, |directory| attributes::replace(directory, before))
+            }
             Change::Replace { staging, has_new } => {
                 let (new, replaced) = self.paths(staging, number, path);
                 let old = Place::find(&replaced)?;
@@ -241,9 +262,27 @@ fn empty_staging(staging: &Path) -> io::Result<File> {
     open_directory(&directory, NEW.as_bytes())
 }
 
-fn write(store: &Store, directory: &File, number: usize, entry: &Entry, owner: (u32, u32)) -> io::Result<()> {
+fn if_present(path: &Path, work: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    match no_follow::open_path(path) {
+        Err(error) if is_absent(&error) => Ok(()),
+        directory => work(&directory?),
+    }
+}
+
+fn staged(directory: &File, number: usize) -> PathBuf {
+    no_follow::path_of(directory).join(number.to_string())
+}
+
+fn write(
+    store: &Store,
+    directory: &File,
+    number: usize,
+    entry: &Entry,
+    owner: (u32, u32),
+    attributes: &Attributes,
+) -> io::Result<()> {
     disk::ensure_room(directory, entry.blob().map_or(BLOCK_BYTES, |blob| blob.bytes))?;
-    let path = no_follow::path_of(directory).join(number.to_string());
+    let path = staged(directory, number);
     let file = match &entry.content {
         Content::Link(target) => {
             symlink(OsStr::from_bytes(target), &path)?;
@@ -258,5 +297,7 @@ fn write(store: &Store, directory: &File, number: usize, entry: &Entry, owner: (
     file.set_modified(
         UNIX_EPOCH.checked_add(Duration::from_secs(entry.modified_unix_s)).unwrap_or(UNIX_EPOCH),
     )?;
-    Rights { owner, mode: entry.mode }.set(&file)
+    Rights { owner, mode: entry.mode }.set(&file)?;
+    // A change of the owner would remove capabilities.
+    attributes::replace(&file, attributes)
 }

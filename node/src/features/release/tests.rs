@@ -3,18 +3,21 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use stead_proto::features::release::listing::Listing;
+use stead_proto::features::release::listing::{Fidelity, Listing};
 use stead_proto::features::release::scope::Scope;
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::features::release::steps;
 use stead_proto::site::Site;
+use stead_test_attribute::needs;
 
 use super::Error;
 use super::accounts::Accounts;
 use super::scan::Scanner;
 use super::store::Store;
 use super::swap::Journal;
+use crate::base::attributes::{self, ACCESS_LISTS, ACL_HEADER, ACL_USER, CAPABILITIES};
 
 /// Between them, every kind of entry becomes every other. `x/` is a directory, `x>y` a link, and `x=y` a file.
 const OLD: &str = "same=1 changed=1 gone=1 gone_dir/ gone_dir/a=1 to_file/ to_file/a=1 to_dir=1 link>same to_dir_too>../outside dir/ dir/a=1";
@@ -60,7 +63,11 @@ impl Server {
     }
 
     fn scan(&self) -> Result<Listing, Error> {
-        Ok(Listing { files: Scanner::default().files(&self.scope)?, ..Listing::default() })
+        Ok(Listing {
+            files: Scanner::default().files(&self.scope, Fidelity::Full)?,
+            fidelity: Fidelity::Full,
+            ..Listing::default()
+        })
     }
 
     /// Stores the release `NEW`, with a private directory.
@@ -74,6 +81,17 @@ impl Server {
         let own = self.scan()?;
         let steps = steps::between(&self.scope, &own, wanted)?;
         Ok((Journal::stage(&self.store, &Accounts::read()?, &steps)?, steps.len()))
+    }
+
+    fn run(&self, script: &str) -> String {
+        let output = Command::new("sh").args(["-ec", script]).current_dir(self.path("")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn set_attribute(&self, path: &str, name: &[u8], value: &[u8]) {
+        attributes::replace(&fs::File::open(self.path(path)).unwrap(), &[(name.into(), value.into())].into())
+            .unwrap();
     }
 
     fn outside(&self) -> Vec<String> {
@@ -171,18 +189,53 @@ async fn a_damaged_blob_is_not_installed_and_counts_as_lacking() {
 fn a_file_that_changes_at_once_and_keeps_its_length_is_read_again() {
     let (server, mut scanner) = (Server::new(), Scanner::default());
     server.deploy("a=1");
-    let before = scanner.files(&server.scope).unwrap();
+    let before = scanner.files(&server.scope, Fidelity::Basic).unwrap();
     fs::write(server.path("a"), "2").unwrap();
-    assert_ne!(scanner.files(&server.scope).unwrap(), before);
+    assert_ne!(scanner.files(&server.scope, Fidelity::Basic).unwrap(), before);
 }
 
 #[test]
-fn a_file_with_rights_that_no_listing_has_is_named() {
+fn a_file_with_rights_that_a_basic_listing_lacks_is_named() {
     let (server, mut scanner) = (Server::new(), Scanner::default());
     server.deploy("a=1");
     for (mode, named) in [(0o4755, Some(server.path("a"))), (0o755, None)] {
         fs::set_permissions(server.path("a"), fs::Permissions::from_mode(mode)).unwrap();
-        scanner.files(&server.scope).unwrap();
+        scanner.files(&server.scope, Fidelity::Basic).unwrap();
         assert_eq!(scanner.incomplete, named);
     }
+}
+
+#[needs(root, "rsync")]
+#[tokio::test]
+async fn rsync_finds_all_rights_and_hard_links_after_an_installation_and_the_earlier_ones_after_its_undoing()
+{
+    let server = Server::new();
+    let rules = [1, ACL_USER, 4, 16, 32].map(|tag| [tag, 0, 7, 0, 33, 0, 0, 0]).concat();
+    let access_list = [&ACL_HEADER, rules.as_slice()].concat();
+    let may_bind_low_ports = [0x0200_0001_u32, 1 << 10, 0, 0, 0].map(u32::to_le_bytes).concat();
+    server.deploy("server=1 helper=2 a=3 c=4 d=4 cache/ plain/ new/ new/file=5");
+    server.run("chown 7 server helper; chmod 6755 helper; ln a b; ln a new/a");
+    server.set_attribute("server", CAPABILITIES, &may_bind_low_ports);
+    server.set_attribute("cache", ACCESS_LISTS[0], &access_list);
+    server.set_attribute("new", ACCESS_LISTS[1], &access_list);
+    server.set_attribute("a", b"user.origin", b"shop");
+    server.run("cp -a . ../wanted");
+    let wanted =
+        server.store.listing(server.store.add_release(server.scan().unwrap()).await.unwrap()).unwrap();
+
+    server.deploy("server=1 helper=2 a=3 b=3 c=4 cache/ plain/");
+    server.set_attribute("plain", ACCESS_LISTS[0], &access_list);
+    server.set_attribute("a", b"user.origin", b"shop");
+    server.run("chown 7 server helper; ln c d; cp -a . ../earlier");
+    // It sees a surplus hard link only in the other direction.
+    let differences = |other: &str| {
+        let compare = "rsync --dry-run --itemize-changes -aHAX --no-times --checksum --delete";
+        server.run(&format!("{compare} ../{other}/ .; {compare} ./ ../{other}"))
+    };
+    let (journal, _) = server.stage(&wanted).unwrap();
+    journal.carry_out().unwrap();
+    assert_eq!(differences("wanted"), "");
+    assert_eq!(server.scan().unwrap().fingerprint(), wanted.fingerprint());
+    journal.undo().unwrap();
+    assert_eq!(differences("earlier"), "");
 }

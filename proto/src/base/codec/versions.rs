@@ -335,6 +335,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 19, to: "Cause", name: "Returned" },
     Added { version: 19, to: "Cause", name: "DatabaseFailed" },
     Added { version: 19, to: "Cause", name: "HolderSuffices" },
+    Added { version: 19, to: "Listing", name: "fidelity" },
+    Added { version: 19, to: "Entry", name: "details" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

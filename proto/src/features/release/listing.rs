@@ -1,20 +1,18 @@
 //! What one server has of the release, and how that differs from what another has.
 
 use super::scope::{Scope, ancestors, parent, target_of};
+use crate::codec::versions::is_default;
 use crate::id::Digest;
 use crate::limits::{RELEASE_BYTES_MAX, RELEASE_FILES_MAX, RELEASE_PATH_BYTES_MAX};
 use crate::text::bounded_text;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::{format, string::String, vec::Vec};
+use alloc::{boxed::Box, format, string::String, vec::Vec};
 use core::fmt;
 use core::marker::PhantomData;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// No file runs with its owner's rights.
-pub const FILE_MODE_BITS: u32 = 0o777;
-pub const DIRECTORY_MODE_BITS: u32 = 0o3777;
 const ACCOUNT_BYTES_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +29,18 @@ pub struct Listing {
     pub units: BTreeMap<String, Unit>,
     #[serde(deserialize_with = "bounded")]
     pub images: BTreeMap<String, Image>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fidelity: Fidelity,
+}
+
+/// What a scan looks at.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fidelity {
+    /// Contents, owners and modes. No file runs with its owner's rights.
+    #[default]
+    Basic,
+    /// Also setuid, setgid and [`Details`].
+    Full,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +52,17 @@ pub struct Entry {
     pub group: String,
     /// Copied, but not compared.
     pub modified_unix_s: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub details: Option<Box<Details>>,
+}
+
+/// What few entries have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// Its ACLs, capabilities and `user.` attributes. They stay encoded, because a hostile listing of tiny ones would fill the memory.
+    pub attributes: Vec<u8>,
+    /// For a hard link: the first path of that file in the listing.
+    pub first_name: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +109,7 @@ pub enum DifferenceKind {
     Changed,
     /// Changed, and later than on the other server.
     Newer,
-    /// Only its owner or its mode is another.
+    /// Only its owner, its mode or its details are others.
     Rights,
 }
 
@@ -103,13 +124,16 @@ impl Listing {
                 hash.update(field);
             }
         };
-        for (path, Entry { content, mode, user, group, .. }) in &self.files {
+        for (path, Entry { content, mode, user, group, details, .. }) in &self.files {
             let (kind, content): (&str, &[u8]) = match content {
                 Content::Directory => ("directory", &[]),
                 Content::File(blob) => ("file", &blob.digest),
                 Content::Link(target) => ("link", target),
             };
             add(&[kind.as_bytes(), path, content, &mode.to_le_bytes(), user.as_bytes(), group.as_bytes()]);
+            if let Some(Details { attributes, first_name }) = details.as_deref() {
+                add(&[b"details", attributes, first_name.as_deref().unwrap_or_default()]);
+            }
         }
         for (name, value) in self.others() {
             add(&[name.as_bytes(), &value]);
@@ -167,10 +191,14 @@ impl Listing {
         let is_directory =
             |path| self.files.get(path).is_some_and(|entry| entry.content == Content::Directory);
         let is_file = |(path, entry): (&Vec<u8>, &Entry)| {
-            let bits = if entry.content == Content::Directory { DIRECTORY_MODE_BITS } else { FILE_MODE_BITS };
             is_path(path)
                 && scope.has(path)
-                && entry.mode & !bits == 0
+                && entry.mode & !self.fidelity.mode_bits(&entry.content) == 0
+                && (entry.details.is_none()
+                    || (self.fidelity == Fidelity::Full && scope.has_content_of(path)))
+                && entry
+                    .first_name()
+                    .is_none_or(|first| first < path.as_slice() && self.is_first_name(first, entry))
                 && is_account(&entry.user)
                 && is_account(&entry.group)
         };
@@ -192,6 +220,13 @@ impl Listing {
         self.files.values().filter_map(Entry::blob).chain(archives).collect()
     }
 
+    /// Whether a hard link to this path would give what `entry` says.
+    fn is_first_name(&self, path: &[u8], entry: &Entry) -> bool {
+        self.files
+            .get(path)
+            .is_some_and(|first| first.first_name().is_none() && first.could_be_linked_to(entry))
+    }
+
     /// All but the files, each with what is compared.
     fn others(&self) -> BTreeMap<String, Vec<u8>> {
         let packages =
@@ -203,7 +238,35 @@ impl Listing {
     }
 }
 
+impl Fidelity {
+    /// The bits of a mode that are listed.
+    #[must_use]
+    pub const fn mode_bits(self, content: &Content) -> u32 {
+        match (self, content) {
+            (_, Content::Directory) => 0o3777,
+            (Self::Basic, _) => 0o777,
+            (Self::Full, _) => 0o6777,
+        }
+    }
+}
+
 impl Entry {
+    #[must_use]
+    pub fn attributes(&self) -> &[u8] {
+        self.details.as_ref().map_or(&[], |details| &details.attributes)
+    }
+
+    #[must_use]
+    pub fn first_name(&self) -> Option<&[u8]> {
+        self.details.as_ref()?.first_name.as_deref()
+    }
+
+    /// Whether both are files that differ only in their names.
+    #[must_use]
+    pub fn could_be_linked_to(&self, other: &Self) -> bool {
+        self.blob().is_some() && self.content == other.content && self.has_rights_of(other)
+    }
+
     #[must_use]
     pub const fn blob(&self) -> Option<Blob> {
         if let Content::File(blob) = self.content { Some(blob) } else { None }
@@ -214,8 +277,15 @@ impl Entry {
             let is_newer = self.modified_unix_s > wanted.modified_unix_s;
             return Some(if is_newer { DifferenceKind::Newer } else { DifferenceKind::Changed });
         }
-        let is_same = self.mode == wanted.mode && self.user == wanted.user && self.group == wanted.group;
+        let is_same = self.has_rights_of(wanted) && self.first_name() == wanted.first_name();
         (!is_same).then_some(DifferenceKind::Rights)
+    }
+
+    fn has_rights_of(&self, other: &Self) -> bool {
+        self.mode == other.mode
+            && self.user == other.user
+            && self.group == other.group
+            && self.attributes() == other.attributes()
     }
 }
 
@@ -240,7 +310,7 @@ impl fmt::Display for Difference {
             DifferenceKind::Extra => "is extra",
             DifferenceKind::Changed => "differs",
             DifferenceKind::Newer => "is newer",
-            DifferenceKind::Rights => "has another owner or mode",
+            DifferenceKind::Rights => "has other rights, attributes or hard links",
         };
         write!(f, "{} {words}", self.name)
     }

@@ -30,6 +30,8 @@ pub use state::Duty;
 
 /// The first version whose site has a release.
 pub const SINCE: MeshVersion = MeshVersion(12);
+/// The first version whose listings have [`listing::Fidelity::Full`].
+const FULL_SINCE: MeshVersion = MeshVersion(19);
 /// The name of the part of a status that tells what a listing lacks.
 pub const PART: &str = "release";
 /// The time that a deployment may take from one server to the next.

@@ -3,8 +3,9 @@
 //! **Invariant.** Only one server has the turn, and holders get it last. The first failure ends the sync. A server that is down
 //! gets no turn, not even later: by then the operator may have deployed something else.
 
+use super::listing::Fidelity;
 use super::scope::Scope;
-use super::{Ending, Progress, Releases, Stored, SyncRecord};
+use super::{Ending, FULL_SINCE, Progress, Releases, Stored, SyncRecord};
 use crate::command::Outcome;
 use crate::evidence;
 use crate::features::integrity::baseline::{Baseline, FileChange};
@@ -40,6 +41,11 @@ impl Duty {
 }
 
 impl State {
+    #[must_use]
+    pub fn release_fidelity(&self) -> Fidelity {
+        if self.version >= FULL_SINCE { Fidelity::Full } else { Fidelity::Basic }
+    }
+
     #[must_use]
     pub fn is_installing_release(&self, node: NodeId) -> bool {
         matches!(self.release_duty(node), Some(Duty::Install { .. }))

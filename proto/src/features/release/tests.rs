@@ -1,6 +1,6 @@
 //! Scopes, listings and verdicts.
 
-use super::listing::{Blob, Content, Entry, Listing, series};
+use super::listing::{Blob, Content, Entry, Fidelity, Listing, series};
 use super::scope::Scope;
 use super::spec::ReleaseSpec;
 use super::verdict::Evidence;
@@ -33,7 +33,14 @@ fn listing(entries: &str) -> Listing {
         };
         (
             path.into(),
-            Entry { content, mode: 0o755, user: "root".into(), group: "33".into(), modified_unix_s: 1 },
+            Entry {
+                content,
+                mode: 0o755,
+                user: "root".into(),
+                group: "33".into(),
+                modified_unix_s: 1,
+                details: None,
+            },
         )
     };
     Listing { files: entries.split(' ').map(entry).collect(), ..Listing::default() }
@@ -75,7 +82,7 @@ fn a_directory_stands_for_its_content_and_a_time_is_no_difference() {
     assert_eq!(
         Vec::from_iter(own.differences(&wanted).iter().map(|difference| difference.to_string())),
         [
-            "/app/ has another owner or mode",
+            "/app/ has other rights, attributes or hard links",
             "/app/a differs",
             "/app/b is newer",
             "/app/new/ is missing",
@@ -95,6 +102,8 @@ fn a_fingerprint_changes_with_each_difference_and_with_the_salt() {
         listing("/app/ /app/b=1"),
         listing("/app/ /app/a/"),
         changed(first(), "/app/a", |a| a.mode = 0o644),
+        changed(first(), "/app/a", |a| a.details.get_or_insert_default().attributes = vec![1]),
+        changed(first(), "/app/a", |a| a.details.get_or_insert_default().first_name = Some("/app/0".into())),
         changed(first(), "/app/a", |a| (a.user, a.group) = ("root3".into(), "3".into())),
         Listing { packages: [("php".into(), "8.2".into())].into(), ..first() },
     ];
@@ -118,7 +127,18 @@ fn a_hostile_source_cannot_install_another_listing_or_one_that_leads_elsewhere()
     assert!(signed(&honest()).permits(&scope(), &honest()));
     assert!(!signed(&honest()).permits(&scope(), &listing("/app/ /app/a=2 /app/etc>/etc")));
     let huge = Content::File(Blob { digest: [1; 32], bytes: u64::MAX });
+    let linked_to = |first: &str| {
+        let all =
+            Listing { fidelity: Fidelity::Full, ..listing("/app/ /app/a=1 /app/b=2 /app/c=1 /app/d=1") };
+        changed(all, "/app/c", |c| c.details.get_or_insert_default().first_name = Some(first.into()))
+    };
+    assert!(signed(&linked_to("/app/a")).permits(&scope(), &linked_to("/app/a")));
     let hostile = [
+        linked_to("/a/shadow"),
+        linked_to("/app"),
+        linked_to("/app/b"),
+        linked_to("/app/d"),
+        changed(linked_to("/app/a"), "/app/a", |a| a.user = "www-data".into()),
         listing("/app/ /etc/passwd=1"),
         listing("/app/ /app/../ /app/../etc=1"),
         listing("/app/ /app/etc>/etc /app/etc/passwd=1"),

@@ -7,12 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::{Entry, Inode, Manifest};
-use crate::base::attributes::ACCESS_LISTS;
-
-/// An ACL has a header, and then entries with a tag, permissions and an id (`linux/posix_acl_xattr.h`).
-const ACL_HEADER_BYTES: usize = 4;
-const ACL_USER: u8 = 2;
-const ACL_GROUP: u8 = 8;
+use crate::base::attributes::{ACCESS_LISTS, ACL_GROUP, ACL_HEADER, ACL_USER};
 
 /// Names by id. With none, the ids stay as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +75,7 @@ fn translate(inode: &mut Inode, users: &Ids, groups: &Ids) -> bool {
     };
     (inode.user, inode.group) = (own(users, inode.user), own(groups, inode.group));
     for name in ACCESS_LISTS {
-        let list = inode.attributes.get_mut(name).and_then(|list| list.get_mut(ACL_HEADER_BYTES..));
+        let list = inode.attributes.get_mut(name).and_then(|list| list.get_mut(ACL_HEADER.len()..));
         for [tag, _, _, _, id @ ..] in list.unwrap_or_default().as_chunks_mut::<8>().0 {
             match *tag {
                 ACL_USER => *id = own(users, u32::from_le_bytes(*id)).to_le_bytes(),

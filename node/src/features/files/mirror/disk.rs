@@ -12,15 +12,14 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
-use rustix::buffer::spare_capacity;
 use rustix::fs::{
     self as sys, AtFlags, FallocateFlags, Gid, Mode, OFlags, ResolveFlags, SeekFrom, Timespec, Timestamps,
-    Uid, XattrFlags,
+    Uid,
 };
 use rustix::io::Errno;
 
 use super::manifest::{BLOCK_BYTES, Block, Hash, Inode, Kind, PRIVILEGED_BITS, offset_of};
-use crate::base::attributes::{self, CAPABILITIES, is_of_application};
+use crate::base::attributes::{self, CAPABILITIES};
 use crate::base::no_follow::{is_absent, path_of};
 
 static ZEROS: [u8; 64 << 10] = [0; _];
@@ -79,16 +78,8 @@ pub(super) fn describe(file: &File, found: &Metadata) -> io::Result<Option<Descr
         kind if kind.is_socket() => Kind::Socket,
         _ => return Ok(None),
     };
-    let names = if found.is_symlink() { Vec::new() } else { attribute_names(file)? };
-    let mut attributes = BTreeMap::new();
-    for name in names.iter().filter(|name| is_of_application(name)) {
-        let mut value = Vec::with_capacity(attributes::BYTES_MAX);
-        match sys::getxattr(path_of(file), name.as_slice(), spare_capacity(&mut value)) {
-            Ok(_) => drop(attributes.insert(name.clone(), value.as_slice().into())),
-            Err(Errno::NODATA) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let mut attributes = if found.is_symlink() { BTreeMap::new() } else { attributes::read(file)? };
+    let has_capabilities = attributes.remove(CAPABILITIES).is_some();
     let privileges = if found.is_dir() { 0 } else { found.mode() & PRIVILEGED_BITS };
     let inode = Inode {
         kind,
@@ -100,10 +91,7 @@ pub(super) fn describe(file: &File, found: &Metadata) -> io::Result<Option<Descr
         bytes: if found.is_file() { found.len() } else { 0 },
         blocks: Vec::new(),
     };
-    Ok(Some(Described {
-        inode,
-        is_privileged: privileges != 0 || names.iter().any(|name| name == CAPABILITIES),
-    }))
+    Ok(Some(Described { inode, is_privileged: privileges != 0 || has_capabilities }))
 }
 
 /// Gives an entry all of `inode` but its content. It may be open with `O_PATH`, unless it is a file or a directory.
@@ -111,15 +99,7 @@ pub(super) fn set_metadata(file: &File, inode: &Inode) -> io::Result<()> {
     let (user, group) = (Uid::from_raw(inode.user), Gid::from_raw(inode.group));
     sys::chownat(file, "", Some(user), Some(group), AtFlags::EMPTY_PATH)?;
     if !matches!(inode.kind, Kind::SymbolicLink(_)) {
-        // A new entry inherits ACLs from its directory.
-        for name in attribute_names(file)? {
-            if is_of_application(&name) && !inode.attributes.contains_key(&name) {
-                sys::removexattr(path_of(file), name)?;
-            }
-        }
-        for (name, value) in &inode.attributes {
-            sys::setxattr(path_of(file), name.as_slice(), value, XattrFlags::empty())?;
-        }
+        attributes::replace(file, &inode.attributes)?;
     }
     let (mode, (tv_sec, tv_nsec)) = (Mode::from_raw_mode(inode.mode), inode.modified);
     let times = Timestamps {
@@ -188,18 +168,4 @@ fn read_at(file: &File, offset: u64, bytes: u64, data: &mut Vec<u8>) -> io::Resu
     }
     data.truncate(filled);
     Ok(())
-}
-
-fn attribute_names(file: &File) -> io::Result<Vec<Vec<u8>>> {
-    // Most files have none, and this is quicker than a path in /proc.
-    if sys::flistxattr_query(file) == Ok(0) {
-        return Ok(Vec::new());
-    }
-    let mut list = Vec::with_capacity(attributes::BYTES_MAX);
-    match sys::listxattr(path_of(file), spare_capacity(&mut list)) {
-        Ok(_) | Err(Errno::NOTSUP) => {
-            Ok(list.split(|byte| *byte == 0).filter(|name| !name.is_empty()).map(Vec::from).collect())
-        }
-        Err(error) => Err(error.into()),
-    }
 }
