@@ -240,9 +240,10 @@ fn result(name: &Name, order: FilesOrder, answers: &[FilesAnswer]) -> Result<Str
         FilesOrder::Accept(_) => {
             Ok(format!("changes of {name} on that server are passed on, for ten minutes"))
         }
-        FilesOrder::Reject => {
-            Ok(format!("the change of {name} is undone; `stead status --all` shows the progress"))
-        }
+        FilesOrder::Reject => Ok(format!(
+            "the change of {name} is undone; `stead status --all` shows the progress. \
+                 The first part of a slow deletion was not held: `stead files restore {name} --at TIME` brings that back"
+        )),
         FilesOrder::Undo(_) => Ok(format!("the changes of {name} are undone")),
         FilesOrder::Restore(_) if files > 0 => Ok(format!("{files} of the files of {name} came back")),
         FilesOrder::Restore(at) => {

@@ -15,7 +15,7 @@ use stead_proto::id::NodeId;
 
 use super::disk::key_of;
 use super::history::History;
-use super::loss::Losses;
+use super::loss::LostFiles;
 use super::manifest::{self, Hash, Manifest};
 use super::offer::{Offer, Snapshot};
 use super::scanner::{Pass, Scanner};
@@ -26,6 +26,7 @@ use crate::features::files::watcher::Paths;
 
 const RECORD: &str = "mirror";
 const CACHE: &str = "hashes";
+const BRAKE: &str = "brake";
 /// Each has less to read than the one before.
 const PASSES_MAX: usize = 3;
 
@@ -74,7 +75,7 @@ pub(super) struct LocalCopy {
     pub(super) offer: Arc<Offer>,
     pub(super) record: Record,
     pub(super) history: History,
-    pub(super) losses: Losses,
+    pub(super) lost: LostFiles,
     /// `None` while the directory cannot be opened.
     pub(super) scanner: Option<Scanner>,
     pub(super) present: Option<Present>,
@@ -86,16 +87,9 @@ impl LocalCopy {
         let stored = load(&settings.home, RECORD).filter(|record: &Record| record.path == settings.path);
         let record = stored.unwrap_or_else(|| Record { path: settings.path.clone(), ..Record::default() });
         let history = History::new(&settings.home);
-        let copy = Self {
-            settings,
-            offer,
-            record,
-            history,
-            losses: Losses::default(),
-            scanner: None,
-            present: None,
-            staging: None,
-        };
+        let lost = load(&settings.home, BRAKE).filter(|_| record.version.is_some()).unwrap_or_default();
+        let copy =
+            Self { settings, offer, record, history, lost, scanner: None, present: None, staging: None };
         copy.update_offer();
         copy
     }
@@ -222,6 +216,14 @@ impl LocalCopy {
         let stored = store(&self.settings.home, RECORD, &self.record);
         self.update_offer();
         stored
+    }
+
+    pub(super) fn set_lost(&mut self, lost: LostFiles) {
+        if lost != self.lost {
+            // If this fails, the brake still has them until the agent restarts.
+            let _ = store(&self.settings.home, BRAKE, &lost);
+            self.lost = lost;
+        }
     }
 
     pub(super) fn store_cache(&self) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::brake::is_lasting;
 use stead_proto::features::files::mirror::{Amount, LOSSES_ADD_UP_FOR_MS, Loss, is_recent};
@@ -9,10 +10,10 @@ use stead_proto::features::files::mirror::{Amount, LOSSES_ADD_UP_FOR_MS, Loss, i
 use super::manifest::{Block, Inode, Kind, Manifest};
 
 /// The lasting files that the latest snapshots have taken. A slow deletion spreads over many.
-#[derive(Clone, Default)]
-pub(super) struct Losses(BTreeMap<FilePath, LostFile>);
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LostFiles(BTreeMap<FilePath, LostFile>);
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct LostFile {
     bytes: u64,
     modified: (i64, i64),
@@ -32,7 +33,7 @@ pub(super) fn vanishing<'a>(old: &'a Manifest, new: &Manifest) -> Vec<(&'a FileP
     all
 }
 
-impl Losses {
+impl LostFiles {
     /// The losses after a switch from `old` to `new`, or `None` if that looks like a mistake. The copy has been there since
     /// `shared_unix_ms`.
     pub(super) fn after(

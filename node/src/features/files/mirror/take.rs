@@ -98,8 +98,8 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
         return Err(io::Error::other("it belongs to root there. Set `root = true` for a container's volume"));
     }
     let shared_unix_ms = if copy.record.version.is_some() { copy.record.shared_unix_ms } else { now };
-    let losses = copy.losses.after(&old, new, shared_unix_ms, now);
-    let is_suspect = losses.is_none();
+    let lost = copy.lost.after(&old, new, shared_unix_ms, now);
+    let is_suspect = lost.is_none();
     if !target.cause.is_ordered() && holds(copy, &top, &old, &target, is_suspect)? {
         return Ok(Outcome::Held);
     }
@@ -147,7 +147,7 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
     };
     let before = std::mem::replace(&mut copy.record, next);
     copy.store().inspect_err(|_| copy.record = before)?;
-    copy.losses = losses.filter(|_| !target.cause.is_ordered()).unwrap_or_default();
+    copy.set_lost(lost.filter(|_| !target.cause.is_ordered()).unwrap_or_default());
     Ok(Outcome::Ready)
 }
 

@@ -126,9 +126,13 @@ fn a_mass_deletion_is_held_and_can_be_restored_after_it_was_accepted() {
 
 #[needs(root)]
 #[test]
-fn a_slow_deletion_is_held_once_it_has_added_up() {
+fn a_slow_deletion_is_held_once_it_has_added_up_even_if_the_agent_restarts() {
     let [mut holder, mut standby] = servers(TWENTY_FILES);
     for (number, outcome) in (1..10).map(|number| (number, Outcome::Ready)).chain([(10, Outcome::Held)]) {
+        if number == 5 {
+            standby.crash();
+            fs::create_dir(take::lost_directory(&standby.copy.settings.home)).expect("that name is free");
+        }
         holder.run(&format!("rm up/{number}"));
         holder.publish();
         assert_eq!(standby.take(&holder, Cause::Following).unwrap(), outcome, "{number}");
