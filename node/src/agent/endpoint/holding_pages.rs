@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use stead_proto::id::Name;
 use stead_proto::site::{EndpointSpec, TLS_PORTS};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::addresses::arrivals;
 use crate::holding::{HoldingPage, Page, TlsKeys, serve_with_tls};
@@ -13,10 +15,12 @@ use crate::log_events;
 /// How often a page that could not be shown, or whose helper has ended, is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
+pub(crate) type Wanted = BTreeMap<Name, EndpointSpec>;
+
 /// The wanted and the active pages.
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
-    wanted: BTreeMap<Name, EndpointSpec>,
+    wanted: Wanted,
     /// One page per address at which visitors arrive.
     active: BTreeMap<Name, Vec<HoldingPage>>,
     /// The last logged error per endpoint.
@@ -30,20 +34,32 @@ impl Pages {
         Self { keys, ..Self::default() }
     }
 
-    /// Shows or removes a page. A page whose text or ports changed is restarted.
-    pub(crate) async fn set(&mut self, endpoint: Name, spec: EndpointSpec, on: bool) {
-        if on && self.wanted.get(&endpoint) == Some(&spec) && self.active.contains_key(&endpoint) {
-            return;
+    /// Shows the wanted pages until the sender is dropped.
+    pub(crate) async fn follow(mut self, mut orders: watch::Receiver<Wanted>) {
+        while !matches!(timeout(self.retry_after(), orders.changed()).await, Ok(Err(_))) {
+            let wanted = orders.borrow_and_update().clone();
+            self.set(wanted).await;
         }
-        self.remove(&endpoint).await;
-        if on {
-            self.wanted.insert(endpoint, spec);
+        for pages in self.active.into_values() {
+            stop(pages).await;
+        }
+    }
+
+    /// A page whose text or ports changed is restarted. One that is missing is tried again if that is due.
+    async fn set(&mut self, wanted: Wanted) {
+        let before = std::mem::replace(&mut self.wanted, wanted);
+        for (endpoint, spec) in &before {
+            if self.wanted.get(endpoint) != Some(spec) {
+                self.remove(endpoint).await;
+            }
+        }
+        if self.wanted != before || self.retry_after().is_zero() {
             self.show_missing().await;
+            self.tried = Some(Instant::now());
         }
     }
 
     async fn remove(&mut self, endpoint: &Name) {
-        self.wanted.remove(endpoint);
         self.logged.remove(endpoint);
         if let Some(pages) = self.active.remove(endpoint) {
             let served: u64 = pages.iter().map(HoldingPage::served).sum();
@@ -52,15 +68,7 @@ impl Pages {
         }
     }
 
-    /// Retries the missing pages if that is due.
-    pub(crate) async fn retry(&mut self) {
-        if self.retry_after().is_zero() {
-            self.show_missing().await;
-        }
-    }
-
     async fn show_missing(&mut self) {
-        self.tried = Some(Instant::now());
         for (endpoint, spec) in &self.wanted {
             let has_failed = self.active.get_mut(endpoint).into_iter().flatten().any(HoldingPage::has_failed);
             if has_failed || self.awaits_certificate(endpoint, spec) && !self.keys.is_empty() {
@@ -99,18 +107,11 @@ impl Pages {
     }
 
     /// The time until the next retry is due.
-    pub(crate) fn retry_after(&self) -> Duration {
+    fn retry_after(&self) -> Duration {
         if self.wanted.is_empty() {
             return Duration::MAX;
         }
         self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))
-    }
-
-    pub(crate) async fn clear(&mut self) {
-        self.wanted.clear();
-        for (_, pages) in std::mem::take(&mut self.active) {
-            stop(pages).await;
-        }
     }
 }
 
@@ -175,20 +176,20 @@ mod tests {
     async fn a_page_that_could_not_be_shown_is_tried_again_in_time_whatever_else_happens() {
         let mut pages = Pages::default();
         assert_eq!(pages.retry_after(), Duration::MAX);
-        pages.set("www".parse().unwrap(), without_a_page(), true).await;
+        let wanted = || Wanted::from([("www".parse().unwrap(), without_a_page())]);
+        pages.set(wanted()).await;
 
-        // The worker calls `retry` after every unrelated task.
         let lately = Instant::now().checked_sub(RETRY_AFTER / 2);
         pages.tried = lately;
-        pages.retry().await;
+        pages.set(wanted()).await;
         assert_eq!(pages.tried, lately);
         assert!(pages.retry_after() <= RETRY_AFTER / 2, "early calls must not postpone the retry");
         let long_ago = Instant::now().checked_sub(RETRY_AFTER);
         pages.tried = long_ago;
-        pages.retry().await;
+        pages.set(wanted()).await;
         assert!(pages.tried > long_ago);
 
-        pages.set("www".parse().unwrap(), without_a_page(), false).await;
+        pages.set(Wanted::new()).await;
         assert_eq!(pages.retry_after(), Duration::MAX);
     }
 }

@@ -23,7 +23,7 @@ use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
 
-use crate::agent::endpoint::holding_pages::Pages;
+use crate::agent::endpoint::holding_pages::{Pages, Wanted};
 use crate::agent::peers::{carrier::Carrier, rpc};
 use crate::agent::stored::history::HistoryFile;
 use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
@@ -61,14 +61,19 @@ pub(crate) struct Worker {
 impl Worker {
     /// Runs tasks until the event loop ends. Returns the recorded position if the agent must restart because
     /// the server was restored from an old image.
-    pub(crate) async fn run(mut self, mut tasks: mpsc::Receiver<Task>) -> Option<Memory> {
-        loop {
-            self.pages.retry().await;
-            let task = match tokio::time::timeout(self.pages.retry_after(), tasks.recv()).await {
-                Ok(Some(task)) => task,
-                Ok(None) => break,
-                Err(_) => continue,
-            };
+    pub(crate) async fn run(mut self, tasks: mpsc::Receiver<Task>) -> Option<Memory> {
+        let (pages, (wanted_pages, orders)) =
+            (std::mem::take(&mut self.pages), watch::channel(Wanted::new()));
+        // On a busy server, a page takes seconds to show. A takeover must not wait for that.
+        tokio::join!(self.run_tasks(tasks, wanted_pages), pages.follow(orders)).0
+    }
+
+    async fn run_tasks(
+        self,
+        mut tasks: mpsc::Receiver<Task>,
+        wanted_pages: watch::Sender<Wanted>,
+    ) -> Option<Memory> {
+        while let Some(task) = tasks.recv().await {
             match task {
                 Task::Propose { proposal, command } => self.propose(proposal, *command),
                 Task::Insist { leader, command } => self.insist(leader, *command),
@@ -110,7 +115,13 @@ impl Worker {
                     tracing::info!(%node, term, "another voter is at a higher term: a new election follows");
                     self.consensus.admit(term, node.0);
                 }
-                Task::HoldingPage { endpoint, spec, on } => self.pages.set(endpoint, *spec, on).await,
+                Task::HoldingPage { endpoint, spec, on } => wanted_pages.send_modify(|wanted| {
+                    if on {
+                        wanted.insert(endpoint, *spec);
+                    } else {
+                        wanted.remove(&endpoint);
+                    }
+                }),
                 Task::StoreMemories(memories) => drop(self.memories.send_replace(memories)),
                 Task::StoreIsolations(stored_isolations) => {
                     drop(self.stored_isolations.send_replace(stored_isolations));
@@ -146,7 +157,6 @@ impl Worker {
                 },
             }
         }
-        self.pages.clear().await;
         None
     }
 
