@@ -6,7 +6,7 @@ use crate::time::{Instant, Span};
 use alloc::collections::VecDeque;
 
 /// Failures with less time between them are one outage.
-const GAP_MAX: Span = Span::from_ms(3_000);
+pub(super) const GAP_MAX: Span = Span::from_ms(3_000);
 const OUTAGES_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 //!
 //! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
-use super::downtime::{Downtime, Outage};
+use super::downtime::{Downtime, GAP_MAX, Outage};
 use super::kinds;
 use super::planned::Orders;
 use super::second_sender::{Facts, Second, SecondSender};
@@ -349,7 +349,9 @@ fn unheard_outages(downtime: &Downtime, heard: Heard, orders: &Orders<'_>, now: 
         let is_forgotten = outage.lasted < story::OUTAGE_MIN && now.at.since(outage.last) > NEWS_FOR;
         heard.is_down || !(is_planned || is_forgotten)
     };
-    downtime.since(heard.at).filter(is_news).copied().collect()
+    // The outage of which he has heard may go on, although it has not been measured since.
+    let since = if heard.is_down { heard.at.before(GAP_MAX) } else { heard.at };
+    downtime.since(since).filter(is_news).copied().collect()
 }
 
 /// The incidents outside any story for the next notification: all that are due about one server, or of one matter.
