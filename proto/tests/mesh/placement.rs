@@ -2,6 +2,7 @@
 
 use crate::hosts::state;
 use crate::jobs::{cold, run_until};
+use crate::notifications::{name_recipient, titles};
 use crate::rebuilds::change_site;
 use crate::world::{World, settled, web, www};
 use stead_proto::features::jobs::spec::{Job, JobTarget};
@@ -38,16 +39,45 @@ fn a_fault_moves_the_site_only_after_about_the_price_of_a_move() {
 
 #[test]
 fn the_wait_begins_when_the_operator_leaves_and_has_a_bound_if_he_stays() {
-    for (stays_ms, moves_ms) in [(20_000, 5_000), (WAIT_MAX.as_ms() - 1_000, 1_000)] {
+    for (stays_ms, moves_ms) in [(20_000, 60_000), (WAIT_MAX.as_ms() - 1_000, 1_000)] {
         let (mut world, holder) = patient(Patience::Ms(5_000));
         world.handle(holder, Observation::Work(true).into());
         world.service(holder, false);
         world.run_ms(stays_ms);
         world.handle(holder, Observation::Work(false).into());
-        assert!((moves_ms..moves_ms + 1_500).contains(&ms_until_moved(&mut world, holder, 60_000)));
+        assert!((moves_ms..moves_ms + 1_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
         assert!(
             state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder))
         );
+    }
+}
+
+#[test]
+fn work_that_comes_again_and_again_adds_only_one_minute() {
+    let (mut world, holder) = patient(Patience::Ms(5_000));
+    world.service(holder, false);
+    for has_moved in [false, true] {
+        for (is_under_way, ms) in [(true, 1_000), (false, 35_000)] {
+            world.handle(holder, Observation::Work(is_under_way).into());
+            world.run_ms(ms);
+        }
+        assert_eq!(world.holders() != [holder], has_moved);
+    }
+}
+
+#[test]
+fn an_outage_without_an_incident_has_no_all_clear_before_a_time_of_calm() {
+    for outage_ms in [9_000, 20_000] {
+        let (mut world, holder) = patient(Patience::Ms(60_000));
+        name_recipient(&mut world, "me");
+        world.run_ms(1_000);
+        world.service(holder, false);
+        world.run_ms(outage_ms);
+        world.service(holder, true);
+        for count in [1, 2] {
+            world.run_ms(15_000);
+            assert_eq!(titles(&world).len(), count, "{outage_ms} ms: {:?}", titles(&world));
+        }
     }
 }
 

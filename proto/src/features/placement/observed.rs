@@ -7,6 +7,8 @@ use alloc::collections::BTreeMap;
 
 /// Each return that fails has stopped the application in vain.
 const RETURNS_MAX: u8 = 2;
+/// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
+const START_AFTER_WORK: Span = Span::from_ms(60_000);
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnPlacement {
@@ -18,6 +20,8 @@ pub(crate) struct OwnPlacement {
 #[derive(Debug, Default)]
 struct Held {
     failing_since: Option<Instant>,
+    /// When the work ended that may have caused the fault. Later work does not count, because cron may run Compose each minute.
+    first_work_ended: Option<Instant>,
     has_waited: bool,
     has_worked: bool,
     home_well_since: Option<Instant>,
@@ -49,8 +53,14 @@ impl OwnPlacement {
             Condition::Undecided => {}
             Condition::Fails => _ = held.failing_since.get_or_insert(now),
         }
+        let work_ended = Some(self.worked_until).filter(|at| Instant::ZERO < *at && *at <= now);
+        let is_recent = |at: &Instant| now.since(*at) < START_AFTER_WORK;
+        held.first_work_ended =
+            held.failing_since.and(held.first_work_ended.or(work_ended.filter(is_recent)));
+        let is_starting = held.first_work_ended.as_ref().is_some_and(is_recent);
         held.has_waited = held.failing_since.is_some_and(|since| {
-            now.since(since.max(self.worked_until)) >= patience || now.since(since) >= WAIT_MAX
+            (now.since(since.max(self.worked_until)) >= patience && !is_starting)
+                || now.since(since) >= WAIT_MAX
         });
     }
 

@@ -36,7 +36,7 @@ impl MariaDb {
         inputs: &Inputs,
     ) -> Result<(), Error> {
         match action {
-            Action::Start => self.start().await,
+            Action::Start => self.start(&inputs.record).await,
             Action::Stop => match self.demote().await {
                 Ok(()) => Ok(()),
                 Err(_) => self.kill().await,
@@ -96,8 +96,14 @@ impl MariaDb {
         self.query(&(dropped + "do 0"), QUICK).await.map(drop)
     }
 
-    async fn start(&mut self) -> Result<(), Error> {
-        self.write_settings().await?;
+    async fn start(&mut self, record: &Record) -> Result<(), Error> {
+        // In a container, the check takes seconds. Visitors wait for this primary, which has just run with these settings.
+        let is_awaited = self.is_direct && record.primary == self.me && self.had_settings;
+        if is_awaited && self.directory.container.is_some() {
+            block_in_place(|| self.directory.write_settings(self.me))?;
+        } else {
+            self.write_settings().await?;
+        }
         // Somebody else may have started it since the keeper has looked.
         if self.startup.is_under_way(self.directory.supervisor()).await? || self.pid().is_some() {
             return Ok(());

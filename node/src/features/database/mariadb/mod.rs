@@ -58,6 +58,9 @@ pub(super) struct MariaDb {
     relay_port: u16,
     /// Whether an application that runs on a standby could ignore `read_only` there. MySQL has `super_read_only`.
     is_copy_exposed: bool,
+    is_direct: bool,
+    /// Whether the server had read stead's settings when it last answered.
+    had_settings: bool,
     network: Option<Network>,
     patience: Duration,
     /// The process that answered last, and its port.
@@ -105,6 +108,8 @@ impl MariaDb {
             password: password.native_for(&spec.installation),
             relay_port: spec.port,
             is_copy_exposed: spec.is_direct && matches!(spec.installation, Installation::Unit(_)),
+            is_direct: spec.is_direct,
+            had_settings: false,
             network: spec.installation.network(),
             patience: Duration::from_millis(spec.patience_ms.into()),
             address: None,
@@ -170,6 +175,7 @@ impl MariaDb {
         };
         self.startup.note_answer();
         let look = Look::parse(&answer);
+        self.had_settings = look.has_settings();
         self.address = self.session.as_ref().map(|(pid, _)| (*pid, look.number("port")));
         if self.unsafe_setting.as_ref().is_none_or(is_due) {
             let mut found = self.query(&self.dialect.unsafe_setting_in(self.network), QUICK).await?;
