@@ -28,6 +28,7 @@ fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
     let seen = found.seen;
     let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];
     assert!(sometimes.iter().all(|&times| times > 100), "{seen:?}");
+    assert!(seen.last_voters > 10, "{seen:?}");
     assert!(
         seen.gap_ns_min.is_some_and(|gap| gap >= 4_950_000),
         "the shortest guard, 5 ms, on a clock 1 % fast"

@@ -70,6 +70,8 @@ pub struct Seen {
     pub events: u64,
     /// Configurations accepted.
     pub configs: u64,
+    /// Those that leave one of three founders as the only voter, as P19 does.
+    pub last_voters: u64,
     /// The longest wait for a holder after all faults were over, in ns.
     pub wait_ns_max: u64,
     /// Virtual time that passed, in ns.
@@ -87,6 +89,7 @@ impl Seen {
         gap_ns_min: None,
         events: 0,
         configs: 0,
+        last_voters: 0,
         wait_ns_max: 0,
         simulated_ns: 0,
     };
@@ -101,6 +104,7 @@ impl Seen {
         self.refreshes += other.refreshes;
         self.events += other.events;
         self.configs += other.configs;
+        self.last_voters += other.last_voters;
         self.simulated_ns += other.simulated_ns;
         self.gap_ns_min = self.gap_ns_min.into_iter().chain(other.gap_ns_min).min();
         self.wait_ns_max = self.wait_ns_max.max(other.wait_ns_max);

@@ -351,6 +351,7 @@ impl World {
         let Ok(next) = config.next_under(self.rules, index, change, &said) else { return };
         self.log_step(|| format!("commit {change:?}: {next:?}"));
         self.oracle.seen.configs += 1;
+        self.oracle.seen.last_voters += u64::from(self.mix.voters == 3 && next.voters.len() == 1);
         self.configs.push(next);
         self.commit(index, self.configs.len() - 1, last.plan);
         if self.rng.chance(600_000) {
