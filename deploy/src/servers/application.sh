@@ -158,7 +158,18 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
     done
 fi
 
-for unit in $(systemctl list-units --plain --no-legend --state active --type service,timer | cut -d ' ' -f 1); do
+active() { systemctl list-units --plain --no-legend --state active --type "$1" | cut -d ' ' -f 1; }
+# The operator's sockets, each with its service, which may still wait for the first visitor.
+own_sockets() {
+    for socket in $(active socket); do
+        if [ ! -f "/etc/systemd/system/$socket" ] || [ -L "/etc/systemd/system/$socket" ] || [ "$socket" = ssh.socket ]; then continue; fi
+        [ "$(systemctl show --value --property Accept -- "$socket")" = no ] || continue
+        echo "$socket"
+        systemctl show --value --property Triggers -- "$socket"
+    done
+}
+
+for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
     property() { systemctl show --value --property "$1" -- "$unit"; }
     case $unit in stead.service | stead-*) continue ;; esac
     file=$(property FragmentPath)
@@ -205,12 +216,36 @@ done
 for file in $(find /etc/stead/certificates -maxdepth 2 -name "$STANDS_IN_FOR" 2> /dev/null); do say stand-in "${file%/*}" "$(cat "$file")"; done
 [ -z "$(ls -A /var/lib/php/sessions 2> /dev/null)" ] || say sessions /var/lib/php/sessions
 
+# Whether it is of no package, or has been edited.
+is_own_crontab() {
+    is_packaged "$1" || return 0
+    grep -qsF " $1 " /var/lib/dpkg/status && ! grep -qF " $1 $(md5sum < "$1" | cut -c -32)" /var/lib/dpkg/status
+}
+
+# Reads the lines that the user $1 runs. What they write to, such as a dump, must not become a part of the release.
+scripts_of_cron() {
+    tr -s " ;&|()\"'" '[\n*]' | grep -a '^/' | sort -u | while read -r script; do
+        case $script in /bin/* | /sbin/* | /usr/sbin/* | /snap/* | */stead) continue ;; *.sh | *.php | *.py | *.rb | *.js) ;; *) [ -x "$script" ] || continue ;; esac
+        real=$(realpath -e -- "${script%/*}/" 2> /dev/null) || continue
+        real=${real%/}/${script##*/}
+        target=$(realpath -e -- "$real" 2> /dev/null)
+        if [ ! -f "$target" ] || is_system "$real" || is_system "$target" || is_packaged "$target"; then continue; fi
+        say cron-script "$real" "$1"
+        say cron-script "$target" "$1"
+    done
+}
+
 # `stead protect` tells whether the guard covers all of a line, also in a file of a package.
 for file in $(find_paths /var/spool/cron /etc/crontab /etc/cron.d /etc/cron.hourly /etc/cron.daily /etc/cron.weekly /etc/cron.monthly -type f ! -name '.*' -print0); do
     decode "$file"
     jobs=$(grep -Eav '^[[:space:]]*(#|$|[A-Z_]+=)' "$decoded" | tr '\t' ' ')
     [ -n "$jobs" ] || continue
-    is_packaged "$decoded" || say cron "$decoded" "$(printf '%s\n' "$jobs" | grep -acv if-holder)"
+    if is_own_crontab "$decoded"; then
+        say cron "$decoded" "$(printf '%s\n' "$jobs" | grep -acv if-holder)"
+        case $decoded in /etc/crontab | /etc/cron.d/*) of_root=' root ' ;; /etc/* | */root) of_root=. ;; *) of_root='^$' ;; esac
+        printf '%s\n' "$jobs" | grep -a "$of_root" | scripts_of_cron root
+        printf '%s\n' "$jobs" | grep -av "$of_root" | scripts_of_cron other
+    fi
     printf '%s\n' "$jobs" | grep -a if-holder | tag cron-line "$decoded"
 done
 

@@ -5,6 +5,8 @@
 
 use alloc::{string::String, vec::Vec};
 
+/// If this is a job, no line needs a guard.
+pub const UNIT: &str = "cron.service";
 /// Ends the name of a crontab in an inspection, if it has a line that is [`Guard::Partial`].
 pub const PARTLY_GUARDED: &str = " (partly guarded)";
 /// How to write a line, for every message that advises it.

@@ -10,6 +10,7 @@
 mod certbot;
 mod compose;
 mod containers;
+mod cron;
 mod images;
 mod native;
 mod output;

@@ -1,9 +1,8 @@
-//! Adds what runs outside containers to the plan: units, packages, their directories, and cron jobs.
+//! Adds what runs outside containers to the plan: units, packages, and their directories.
 
 use super::plan::{Fate, Job, Plan, Purpose};
-use super::redis;
 use super::survey::{Survey, Unit};
-use stead_proto::cron::GUARDED_FORM;
+use super::{cron, redis};
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_within;
@@ -67,7 +66,7 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
             plan.add(path, package, Fate::Release);
         }
     }
-    add_scheduled(plan, survey);
+    cron::add(plan, survey);
 }
 
 /// Whether an application may run without being a job, as one in PHP does.
@@ -110,6 +109,13 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
         _ if is_php(name) => {}
         // The service of a timer runs when that says so.
         _ if survey.units.iter().any(|other| other.name != name && other.started == name) => {}
+        _ if name.ends_with(".socket") => {
+            plan.jobs.push(Job {
+                name: format!("{stem}-socket"),
+                target: JobTarget::Unit(name.into()),
+                rank: 0,
+            });
+        }
         _ => {
             let is_served = unit.command.contains("gunicorn")
                 || unit.command.contains("uwsgi")
@@ -184,20 +190,6 @@ fn add_found(plan: &mut Plan, survey: &Survey) {
         plan.notes.push(
             "PHP keeps sessions in files, so visitors who have one must log in again after a move.".into(),
         );
-    }
-}
-
-fn add_scheduled(plan: &mut Plan, survey: &Survey) {
-    for (path, unguarded) in &survey.crontabs {
-        if *unguarded == 0 && path.starts_with("/etc/cron.d/") {
-            plan.add(path, "cron", Fate::Release);
-        } else {
-            let why = format!(
-                "its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as {GUARDED_FORM}. \
-                 No &&, ;, | or > may stand outside"
-            );
-            plan.leave(path, "cron", why);
-        }
     }
 }
 

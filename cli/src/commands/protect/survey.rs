@@ -46,6 +46,8 @@ pub(super) struct Survey {
     pub(super) sessions: Option<String>,
     /// Crontabs, each with the number of its lines that `stead if-holder` does not guard as a whole.
     pub(super) crontabs: BTreeMap<String, u32>,
+    /// The operator's own programs that they name, each with whether root runs it.
+    pub(super) cron_scripts: BTreeMap<String, bool>,
     pub(super) database_settings: Vec<DatabaseSetting>,
     /// By real path.
     pub(super) places: BTreeMap<String, Facts>,
@@ -92,7 +94,7 @@ pub(super) struct Listener {
     pub(super) unit: String,
 }
 
-/// A running service, or a service or timer that the operator has written.
+/// A running service, or a service, timer or socket that the operator has written.
 #[derive(Clone, Debug)]
 pub(super) struct Unit {
     pub(super) name: String,
@@ -166,6 +168,9 @@ impl Survey {
             ["found", path] => self.found.push(path.into()),
             ["sessions", path] => self.sessions = Some(path.into()),
             ["cron", path, lines] => _ = self.crontabs.insert(path.into(), lines.parse().ok()?),
+            ["cron-script", path, user] => {
+                *self.cron_scripts.entry(path.into()).or_default() |= user == "root"
+            }
             ["cron-line", path, line] => {
                 if guard_of(line).is_some_and(|guard| guard != Guard::Whole) {
                     let unguarded = self.crontabs.entry(path.into()).or_default();

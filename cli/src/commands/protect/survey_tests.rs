@@ -57,7 +57,21 @@ fn a_directory_is_certbots_only_if_root_alone_can_write_to_it() {
 
 #[needs(root)]
 #[test]
-fn a_cron_line_is_covered_only_if_all_of_it_is_guarded() {
+fn the_scripts_of_a_crontab_are_found_and_its_output_is_not() {
+    let survey = survey_after(
+        r#"cd /opt; touch dump dump.gz mail.php; chmod +x dump; ln -s dump link
+        echo "0 3 * * * root /opt/link > /opt/dump.gz && /usr/bin/env sh -c 'php /opt/mail.php';/opt/missing.sh" > /etc/cron.d/own"#,
+    );
+    let found = survey
+        .cron_scripts
+        .iter()
+        .filter(|(script, is_run_by_root)| script.starts_with("/opt/") && **is_run_by_root);
+    assert_eq!(Vec::from_iter(found.map(|(script, _)| script)), ["/opt/dump", "/opt/link", "/opt/mail.php"]);
+}
+
+#[needs(root)]
+#[test]
+fn without_the_unit_of_cron_a_line_is_covered_only_if_all_of_it_is_guarded() {
     let survey = survey_after(
         r#"printf "0 3 * * *\troot\tstead if-holder -- sh -c 'pg_dump | gzip > /dump'\n" > /etc/cron.d/whole
         echo '0 3 * * * root stead if-holder -- pg_dump | gzip > /dump' > /etc/cron.d/half"#,

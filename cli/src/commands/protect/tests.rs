@@ -184,6 +184,35 @@ fn units_outside_containers_become_jobs_and_a_release() {
 }
 
 #[test]
+fn cron_and_sockets_become_jobs_but_the_scripts_of_anacron_are_not_covered() {
+    let first = survey(
+        "installed|anacron\nunit|cron.service|0|cron.service|cron\ncron|/var/spool/cron/crontabs/ann|2\ncron|/etc/crontab|5
+         cron|/etc/cron.daily/dump|3\ncron-script|/usr/local/bin/mail|root
+         unit|shop.service|1|shop.service|gunicorn\nunit|shop.socket|1|shop.socket|",
+    );
+    let plan = plan_for(&first, None, &[]);
+    let copied = plan.places.iter().filter(|place| place.fate == Fate::Release);
+    assert_eq!(
+        Vec::from_iter(plan.jobs.iter().map(|job| job.target.name())),
+        ["shop.service", "shop.socket", "cron.service"]
+    );
+    assert_eq!(
+        Vec::from_iter(copied.map(|place| &place.path)),
+        ["/etc/crontab", "/var/spool/cron/crontabs", "/usr/local/bin/mail"]
+    );
+    assert_eq!(Vec::from_iter(plan.uncovered().map(|place| &place.path)), ["/etc/cron.daily/dump"]);
+}
+
+#[test]
+fn root_may_run_no_script_of_a_mirror_by_cron() {
+    for (user, obstacles) in [("root", 1), ("other", 0)] {
+        let (_, plan) =
+            planned(&shop(), &format!("cron-script|{VOLUMES}/shop_uploads/_data/cron.php|{user}"));
+        assert_eq!(plan.obstacles.len(), obstacles, "{plan:?}");
+    }
+}
+
+#[test]
 fn each_interim_site_is_valid_and_keeps_the_domain_on_one_server() {
     let whole = site_of(&planned(&shop(), "").1).site;
     let interim = |stage: Stage| -> Site { SiteFile::parse("interim", &stage.text(&whole)).unwrap().site };

@@ -15,6 +15,7 @@ use super::stop_timeouts;
 use crate::base::program;
 
 pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
+const GRACE: Duration = Duration::from_millis(KILL_AFTER.as_ms());
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,7 +143,7 @@ impl Programs {
     /// Kills what has not ended after [`KILL_AFTER`], whatever time a unit or a container allows itself. Stores are only asked to stop.
     pub(super) async fn stop(&self) {
         let (stores, others) = self.split();
-        tokio::join!(stores.ask_to_stop(), others.stop_within(Duration::from_millis(KILL_AFTER.as_ms())));
+        tokio::join!(stores.ask_to_stop(), others.stop_within(GRACE));
     }
 
     /// Gives each job the time that it allows itself. Stores come last, because the others may still write to them.
@@ -153,6 +154,9 @@ impl Programs {
         };
         tokio::join!(others.ask_units_to_stop(), join_all(others.containers.iter().map(stop_container)));
         others.ended().await;
+        if timeout(GRACE, others.stop_leftovers()).await.is_err() {
+            others.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
+        }
         // If this fails and the store is killed, the move is called off.
         join_all(stores.units.iter().map(|unit| stop_timeouts::lift(unit))).await;
         stores.ask_to_stop().await;
@@ -199,6 +203,7 @@ impl Programs {
         let stop_units = async {
             self.ask_units_to_stop().await;
             self.units_ended().await;
+            self.stop_leftovers().await;
         };
         let stop_or_kill_units = async {
             if timeout(grace, stop_units).await.is_err() {
@@ -208,6 +213,21 @@ impl Programs {
         let seconds = grace.as_secs().to_string();
         let containers = self.containers.iter().map(|name| run("docker", ["stop", "-t", &seconds, name]));
         tokio::join!(stop_or_kill_units, join_all(containers));
+    }
+
+    /// A unit with `KillMode=process`, such as cron, ends without its children. Its cgroup stays until they have ended too.
+    async fn stop_leftovers(&self) {
+        let words = ["show", "--value", "--property=ControlGroup", "--"];
+        let question = Vec::from_iter(words.into_iter().chain(self.all_units().map(String::as_str)));
+        let mut is_told = false;
+        while self.all_units().next().is_some()
+            && run("systemctl", question.clone()).await.is_ok_and(|cgroups| !cgroups.trim().is_empty())
+        {
+            if !std::mem::replace(&mut is_told, true) {
+                self.tell_units(&["kill", "--signal=SIGTERM", "--"]).await;
+            }
+            sleep(LOOK_EVERY).await;
+        }
     }
 
     async fn tell_units(&self, words: &[&str]) {

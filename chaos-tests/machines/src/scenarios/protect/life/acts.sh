@@ -1,8 +1,14 @@
-# What an operator does on an ordinary day. Each function that begins with `act_` is typed into one login.
+# What an operator does on an ordinary day. Each function that begins with `act_` is typed into one login, and can be repeated.
 #
 # The site's own script defines: `app`, `proxy` and `database`, which take start, stop or restart; `sql`, which reads its input;
-# `dump`; `crash_app`; `new_code`; and $uploads.
+# `dump`; `crash_app`; `new_code`; `prepare`, which runs once before stead comes; and $uploads.
 
+n=$(date +%s)
+# Its job is always running.
+install_crontab() {
+    printf '#!/bin/sh\nexec flock --nonblock /run/report sleep 7200\n' | install /dev/stdin /usr/local/bin/report
+    printf '%s /usr/local/bin/report\n' @reboot '* * * * *' | crontab -
+}
 until_database_answers() { for _ in $(seq 300); do if echo 'select 1' | sql; then return; fi; sleep 0.2; done; false; }
 new_key() { rm -f /tmp/key /tmp/key.pub; ssh-keygen -q -t ed25519 -N '' -f /tmp/key; cat /tmp/key.pub; }
 upload() { (cd "$uploads" && setpriv --reuid "$(stat -c %u .)" --regid "$(stat -c %g .)" --clear-groups sh -ec "$1"); }
@@ -22,29 +28,29 @@ act_stop_database_for_a_while() {
 act_crash_of_app() { crash_app; }
 
 act_deploy() { new_code; app restart; }
-act_deploy_with_migration() { app stop; echo 'create table coupons (code int)' | sql; new_code; sleep 6; app start; }
+act_deploy_with_migration() { app stop; echo "create table coupons$n (code int)" | sql; new_code; sleep 6; app start; }
 act_deploy_with_failing_migration() { new_code; echo 'alter table nothing add size int' | sql; app restart; }
-act_migrate_after_restart_of_database() { database restart; until_database_answers; echo 'create table sizes (size int)' | sql; }
+act_migrate_after_restart_of_database() { database restart; until_database_answers; echo "create table sizes$n (size int)" | sql; }
 act_dump() { dump | gzip > /var/tmp/dump.gz; }
 act_dump_and_restore_a_table() {
-    echo 'create table prices (cents int); insert into prices values (1), (2)' | sql
+    echo 'create table if not exists prices (cents int); insert into prices values (1), (2)' | sql
     dump prices > /var/tmp/prices.sql
     echo 'drop table prices' | sql
     sql < /var/tmp/prices.sql
 }
-act_long_import() { { echo 'create table stock (item int);'; seq --format 'insert into stock values (%g);' 2000; } | sql; }
-act_import_uploads() { upload 'mkdir album; for n in $(seq 200); do head -c 20000 /dev/urandom > album/$n.jpg; done'; }
+act_long_import() { { echo 'create table if not exists stock (item int);'; seq --format 'insert into stock values (%g);' 2000; } | sql; }
+act_import_uploads() { upload 'mkdir -p album; for n in $(seq 200); do head -c 20000 /dev/urandom > album/$n.jpg; done'; }
 act_archive_uploads() { tar --create --gzip --file /var/tmp/uploads.tar.gz --directory "$uploads" .; }
 
 act_add_key() { new_key >> ~root/.ssh/authorized_keys; }
 act_add_and_remove_key() { new_key >> ~root/.ssh/authorized_keys; sleep 3; sed -i '$d' ~root/.ssh/authorized_keys; }
 act_add_user() {
-    useradd --create-home --base-dir /var/local --shell /bin/bash --groups sudo ann
-    new_key | runuser -u ann -- sh -ec 'mkdir -m 700 ~ann/.ssh; cat > ~ann/.ssh/authorized_keys'
+    id ann || useradd --create-home --base-dir /var/local --shell /bin/bash --groups sudo ann
+    new_key | runuser -u ann -- sh -ec 'mkdir -p -m 700 ~ann/.ssh; cat > ~ann/.ssh/authorized_keys'
 }
 act_change_password() { echo 'root:a long new password' | chpasswd; }
 act_harden_sshd() { echo 'PasswordAuthentication no' > /etc/ssh/sshd_config.d/own.conf; systemctl restart ssh; }
-act_add_cron_job() { echo '0 4 * * * true' | crontab -; }
+act_add_cron_job() { { crontab -l; echo '0 4 * * * true'; } | crontab -; }
 act_install_package() { apt-get update; apt-get install --yes --reinstall --no-install-recommends restic; }
 act_renew_certificate() { cp /etc/ssl/www.pem /etc/ssl/www.new; mv /etc/ssl/www.new /etc/ssl/www.pem; proxy restart; }
 act_reload_systemd() { systemctl daemon-reload; systemctl daemon-reexec; }

@@ -1,4 +1,5 @@
 uploads=/var/lib/wordpress/wp-content/uploads
+prepare() { install_crontab; }
 app() { systemctl "$1" "php$(ls /etc/php)-fpm"; }
 proxy() { systemctl "$1" nginx; }
 database() { systemctl "$1" mariadb; }

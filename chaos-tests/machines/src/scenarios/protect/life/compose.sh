@@ -1,5 +1,6 @@
 uploads=/var/lib/docker/volumes/blog_html/_data/wp-content/uploads
 cd /srv/blog
+prepare() { install_crontab; }
 app() { docker compose "$1" wordpress; }
 proxy() { docker compose "$1" nginx; }
 database() { docker compose "$1" db; }

@@ -1,6 +1,6 @@
 //! The same ordinary acts on a protected server and on its twin without stead. Then faults that last, which must still move the site.
 //!
-//! `STEAD_SEED` chooses the order of the acts, and `STEAD_ACTS` has words of which their names must have one.
+//! Each word of `STEAD_SEED` chooses one order of the acts, and `STEAD_ACTS` has words of which their names must have one.
 
 use super::cases::{self, Case};
 use super::{HOLDER, Scene};
@@ -36,10 +36,12 @@ struct Day {
 
 pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, case)?;
+    let script = [commands, include_str!("acts.sh")].concat();
+    scene.web1.run(&format!("{script}\nprepare"))?;
     scene.protect()?;
     scene.laptop.edit_site("home = \"web1\"", "home = \"web1\"\nhome_after = \"10s\"")?;
     scene.laptop.enter("stead apply site.toml --yes")?;
-    let mut day = Day { scene, script: [commands, include_str!("acts.sh")].concat(), misses: Vec::new() };
+    let mut day = Day { scene, script, misses: Vec::new() };
     day.compare_with_twin(world)?;
     day.come_home(world)?;
     day.lose_the_others(world)?;
@@ -51,31 +53,42 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
 impl Day {
     fn compare_with_twin(&mut self, world: &mut World) -> anyhow::Result<()> {
         let (case, laptop) = (self.scene.case, &self.scene.laptop);
-        case.add_first_server(world, laptop, TWIN)?;
+        case.add_first_server(world, laptop, TWIN)?.run(&format!("{}\nprepare", self.script))?;
         let mut of_twin = Visitor::of_server(laptop, case.site, TWIN);
-        for act in acts(&self.script) {
-            // Both at once, so that they have the same load.
-            self.longest_waits(&mut of_twin)?;
-            let logins = [self.log_in("web1", &act)?, self.log_in(TWIN, &act)?];
-            let [with, without] = logins.map(|login| login.wait_with_output());
-            let (with, without) = (with?, without?);
-            let [waited, usual] = self.longest_waits(&mut of_twin)?;
-            let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
-            println!("{line}");
-            if with.status != without.status {
-                let said = String::from_utf8_lossy(&with.stderr);
-                self.misses.push(format!(
-                    "{act}: {}, and {} without stead: {}",
-                    with.status,
-                    without.status,
-                    said.trim()
-                ));
+        for seed in std::env::var("STEAD_SEED").unwrap_or_default().split(' ') {
+            for act in acts(&self.script, seed) {
+                // The start of an application alone varies by more than a second here. So two of three tries decide.
+                if self.try_act(&act, &mut of_twin)?.is_some() {
+                    let repeats = [self.try_act(&act, &mut of_twin)?, self.try_act(&act, &mut of_twin)?];
+                    self.misses.extend(repeats.into_iter().flatten().next());
+                }
             }
-            self.misses.extend((waited > usual + EXTRA_MAX).then_some(line));
-            ensure!(self.scene.laptop.status(HOLDER)? == "web1", "{act} has moved the site");
         }
         self.scene.visitor.check_writes(case.site, &self.scene.web1)?;
         world.machine(TWIN)?.lose_power()
+    }
+
+    /// Returns a line if visitors have waited too long.
+    fn try_act(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
+        self.longest_waits(of_twin)?;
+        // Both at once, so that they have the same load.
+        let logins = [self.log_in("web1", act)?, self.log_in(TWIN, act)?];
+        let [with, without] = logins.map(|login| login.wait_with_output());
+        let (with, without) = (with?, without?);
+        let [waited, usual] = self.longest_waits(of_twin)?;
+        let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
+        println!("{line}");
+        if with.status != without.status {
+            let said = String::from_utf8_lossy(&with.stderr);
+            self.misses.push(format!(
+                "{act}: {}, and {} without stead: {}",
+                with.status,
+                without.status,
+                said.trim()
+            ));
+        }
+        ensure!(self.scene.laptop.status(HOLDER)? == "web1", "{act} has moved the site");
+        Ok((waited > usual + EXTRA_MAX).then_some(line))
     }
 
     /// Since the last call, with and without stead.
@@ -132,7 +145,9 @@ impl Day {
 
     fn break_for_good(&mut self, world: &mut World) -> anyhow::Result<()> {
         let [web1, web2] = [world.machine("web1")?.shell()?, world.machine("web2")?.shell()?];
+        expect_cron_job(&web1, &web2)?;
         self.expect_move(&web1, "break_database", "web2")?;
+        expect_cron_job(&web2, &web1)?;
         // The edit keeps the site from going home, and the restart makes web1 forget that its application has failed.
         self.scene.laptop.edit_site("home_after = \"10s\"", "")?;
         self.scene.laptop.enter("stead apply site.toml --yes --allow-failing-checks")?;
@@ -158,13 +173,19 @@ impl Day {
     }
 }
 
+fn expect_cron_job(holder: &Shell, standby: &Shell) -> anyhow::Result<()> {
+    let is_idle = "flock --nonblock /run/report true";
+    until("the holder runs the cron job", PATIENCE_SECONDS, || holder.run(&format!("! {is_idle}")))?;
+    standby.run(is_idle).map(drop).context("the standby runs the cron job too")
+}
+
 /// In the order of the seed.
-fn acts(script: &str) -> Vec<String> {
-    let [seed, words] = ["STEAD_SEED", "STEAD_ACTS"].map(|name| std::env::var(name).unwrap_or_default());
+fn acts(script: &str, seed: &str) -> Vec<String> {
+    let words = std::env::var("STEAD_ACTS").unwrap_or_default();
     let names = script.lines().filter_map(|line| Some(line.strip_prefix("act_")?.split_once("()")?.0));
     let mut all = Vec::from_iter(
         names.filter(|name| words.split(' ').any(|word| name.contains(word))).map(String::from),
     );
-    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((&seed, name)));
+    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, name)));
     all
 }

@@ -1,5 +1,11 @@
 uploads=/srv/shop/uploads
-app() { systemctl "$1" shop; }
+prepare() {
+    install_crontab
+    printf '[Socket]\nListenStream=127.0.0.1:8000\n[Install]\nWantedBy=sockets.target\n' > /etc/systemd/system/shop.socket
+    printf '[Unit]\nRequires=shop.socket\n' >> /etc/systemd/system/shop.service
+    systemctl stop shop; systemctl enable shop.socket; systemctl start shop
+}
+app() { if [ "$1" = stop ]; then systemctl stop shop.socket shop; else systemctl "$1" shop; fi; }
 proxy() { systemctl "$1" nginx; }
 database() { systemctl "$1" postgresql "postgresql@$(ls /etc/postgresql)-main"; }
 sql() { PGPASSWORD=shop psql --quiet --set ON_ERROR_STOP=1 --host 127.0.0.1 shop shop; }
