@@ -1,6 +1,7 @@
 //! The firewall against wrong rules, other programs, a dead agent, and somebody who guesses passwords.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use socket2::{Domain, Socket, Type};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -204,11 +205,14 @@ pub fn guessed_passwords(lab: &mut HostLab) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn listen(lab: &HostLab) -> anyhow::Result<TcpListener> {
-    let bind = || TcpListener::bind((Ipv6Addr::UNSPECIFIED, PRIVATE));
-    let listener = lab.mesh.stage.lab.namespace(LabHost::Node(0))?.run(bind)??;
+fn listen(lab: &HostLab) -> anyhow::Result<Socket> {
+    let open = || Socket::new(Domain::IPV6, Type::STREAM, None);
+    let listener = lab.mesh.stage.lab.namespace(LabHost::Node(0))?.run(open)??;
+    // A child of another test may still have a copy of the last one.
+    listener.set_reuse_port(true)?;
+    listener.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, PRIVATE)).into())?;
     // The probes are never accepted.
-    rustix::net::listen(&listener, 4_096)?;
+    listener.listen(4_096)?;
     Ok(listener)
 }
 
