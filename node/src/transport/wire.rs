@@ -9,6 +9,8 @@ use quinn::{ReadToEndError, RecvStream, SendStream, WriteError};
 
 /// Confirms that the server accepted the connection, which a TLS client cannot otherwise know.
 const WELCOME: &[u8] = b"w";
+/// More than a frame of bulk data. A longer one gets all the room that it may need.
+const GROWING_BYTES_MAX: usize = 1 << 20;
 
 /// Sends `frame` and ends the stream. If this fails or is cancelled, the stream is reset.
 pub(super) async fn send_frame(stream: &mut SendStream, frame: Bytes) -> Result<(), WriteError> {
@@ -22,8 +24,21 @@ pub(super) async fn send_frame(stream: &mut SendStream, frame: Bytes) -> Result<
 }
 
 /// Reads up to the end of the stream, at most `bytes_max`.
+///
+/// quinn's `read_to_end` keeps every packet until it has copied them all, which takes twice the memory or more.
 pub(super) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Result<Vec<u8>, ReadToEndError> {
-    stream.read_to_end(bytes_max).await
+    let mut frame = Vec::new();
+    while let Some(chunk) = stream.read_chunk(usize::MAX, true).await? {
+        if frame.len() + chunk.bytes.len() > bytes_max {
+            return Err(ReadToEndError::TooLong);
+        }
+        if frame.len() > GROWING_BYTES_MAX {
+            // Memory that is only reserved costs nothing, and each further copy would leave a gap in the heap.
+            frame.reserve_exact(bytes_max - frame.len());
+        }
+        frame.extend_from_slice(&chunk.bytes);
+    }
+    Ok(frame)
 }
 
 pub(super) async fn send_welcome(connection: &quinn::Connection) -> bool {
