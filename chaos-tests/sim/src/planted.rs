@@ -10,7 +10,7 @@ use crate::trials;
 use stead_proto::rules::{Rule, Rules};
 
 /// The rules without which a lease gets two holders.
-pub const LEASE: [(Rule, u64); 13] = [
+pub const LEASE: [(Rule, u64); 14] = [
     (Rule::P1, 1_462),
     (Rule::P2, 301),
     (Rule::P7, 617),
@@ -24,6 +24,7 @@ pub const LEASE: [(Rule, u64); 13] = [
     (Rule::P15, 39),
     (Rule::P18Echo, 46),
     (Rule::P18Longest, 39),
+    (Rule::P19, 282),
 ];
 
 /// The rules without which a trial of the isolation quorum fails.

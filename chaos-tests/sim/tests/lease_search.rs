@@ -72,6 +72,11 @@ fn a_promise_that_a_shorter_lease_cuts_short_makes_two_holders() {
 }
 
 #[test]
+fn a_last_voter_after_a_single_change_makes_two_holders() {
+    two_holders_without(Rule::P19);
+}
+
+#[test]
 fn reused_epochs_make_two_holders() {
     two_holders_without(Rule::P8);
 }

@@ -35,6 +35,8 @@ pub enum Rule {
     P18Echo,
     /// A shorter promise does not shorten a longer one.
     P18Longest,
+    /// Three voters become one in two changes.
+    P19,
 
     // Isolation.
     /// A certificate needs more than half of the electorate.

@@ -181,7 +181,10 @@ impl Config {
         if rules.has(Rule::P14Mode) && self.tiebreaker.is_some() && change != Change::LeavePair {
             return Err(ChangeError::Tiebreaker);
         }
-        let (voters, pair) = self.changed(change)?;
+        let (mut voters, pair) = self.changed(change)?;
+        if !rules.has(Rule::P19) && (self.voters.len(), voters.len()) == (3, 2) {
+            voters.pop_last();
+        }
         let tiebreaker = if let Change::EnterTiebreak(record) = change { Some(record) } else { None };
         let leaving = self.pair.filter(|_| pair != self.pair);
         Ok(Self {

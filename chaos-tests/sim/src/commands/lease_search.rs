@@ -78,6 +78,9 @@ enum Weakness {
     /// A shorter promise replaces a longer one.
     #[value(name = "P18-longest")]
     P18Longest,
+    /// Three voters become one in a single change.
+    #[value(name = "P19")]
+    P19,
 }
 
 pub fn main(arguments: Arguments) -> anyhow::Result<()> {
@@ -132,6 +135,7 @@ const fn rule(weakness: Weakness) -> Rule {
         Weakness::P15 => Rule::P15,
         Weakness::P18Echo => Rule::P18Echo,
         Weakness::P18Longest => Rule::P18Longest,
+        Weakness::P19 => Rule::P19,
     }
 }
 
