@@ -22,6 +22,14 @@ pub(crate) fn under_way(root: &Root) -> Option<Work> {
     processes.filter_map(|process| of_process(&process.path())).max()
 }
 
+/// cron forks for each job, and writes its name in capitals there.
+pub(crate) fn has_cron_job(root: &Root) -> bool {
+    fs::read_dir(root.join("/proc")).into_iter().flatten().flatten().any(|process| {
+        let read = |name| fs::read_to_string(process.path().join(name)).unwrap_or_default();
+        read("comm").starts_with("cron") && read("cmdline").contains("CRON")
+    })
+}
+
 fn of_process(process: &Path) -> Option<Work> {
     let name = fs::read_to_string(process.join("comm")).ok()?;
     if TOOLS.contains(&name.trim_end()) {

@@ -95,6 +95,8 @@ pub enum Observation {
     },
     /// Whether an operator is logged in, or a package manager or Compose runs.
     Work(bool),
+    /// Whether cron runs a job just now.
+    CronJob(bool),
 }
 
 /// The features' parts in the core.
@@ -225,6 +227,10 @@ impl Mesh {
             }
             Observation::Work(is_under_way) => {
                 features.placement.take_work(now, is_under_way);
+                Reaction::NONE
+            }
+            Observation::CronJob(is_running) => {
+                features.placement.has_cron_job = is_running;
                 Reaction::NONE
             }
             Observation::Sent { name, begun, result } => {

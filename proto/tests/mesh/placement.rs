@@ -6,8 +6,8 @@ use crate::notifications::{name_recipient, titles};
 use crate::rebuilds::change_site;
 use crate::world::{World, settled, web, www};
 use stead_proto::features::jobs::spec::{Job, JobTarget};
+use stead_proto::features::placement::Hindrance;
 use stead_proto::features::placement::spec::{Home, Patience, Placement};
-use stead_proto::features::placement::{Hindrance, WAIT_MAX};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::{Event, Observation};
@@ -38,18 +38,14 @@ fn a_fault_moves_the_site_only_after_about_the_price_of_a_move() {
 }
 
 #[test]
-fn the_wait_begins_when_the_operator_leaves_and_has_a_bound_if_he_stays() {
-    for (stays_ms, moves_ms) in [(20_000, 60_000), (WAIT_MAX.as_ms() - 1_000, 1_000)] {
-        let (mut world, holder) = patient(Patience::Ms(5_000));
-        world.handle(holder, Observation::Work(true).into());
-        world.service(holder, false);
-        world.run_ms(stays_ms);
-        world.handle(holder, Observation::Work(false).into());
-        assert!((moves_ms..moves_ms + 1_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
-        assert!(
-            state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder))
-        );
-    }
+fn the_wait_begins_when_the_operator_leaves() {
+    let (mut world, holder) = patient(Patience::Ms(5_000));
+    world.handle(holder, Observation::Work(true).into());
+    world.service(holder, false);
+    world.run_ms(20_000);
+    world.handle(holder, Observation::Work(false).into());
+    assert!((60_000..61_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
+    assert!(state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder)));
 }
 
 #[test]

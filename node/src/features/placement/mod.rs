@@ -27,7 +27,7 @@ pub(crate) async fn run(context: Context, held: watch::Receiver<BTreeSet<Name>>)
 }
 
 async fn watch_work(mut context: Context, held: watch::Receiver<BTreeSet<Name>>) {
-    let mut published = false;
+    let (mut published, mut had_cron_job) = (false, false);
     loop {
         let state = context.state_where(|state| !state.site.placement.is_empty()).await;
         let is_holder = !held.borrow().is_empty();
@@ -40,6 +40,13 @@ async fn watch_work(mut context: Context, held: watch::Receiver<BTreeSet<Name>>)
         let is_under_way = work.is_some_and(|work| work == Work::Tool || state.absence.is_none());
         if std::mem::replace(&mut published, is_under_way) != is_under_way {
             context.publish(Observation::Work(is_under_way)).await;
+        }
+        let may_return =
+            held.borrow().iter().any(|name| state.home_of(name).is_some_and(|home| home != context.me));
+        let has_cron_job = may_return
+            && spawn_blocking(|| work::has_cron_job(&Root::of_this_server())).await.unwrap_or_default();
+        if std::mem::replace(&mut had_cron_job, has_cron_job) != has_cron_job {
+            context.publish(Observation::CronJob(has_cron_job)).await;
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -9,18 +9,21 @@ use alloc::collections::BTreeMap;
 const RETURNS_MAX: u8 = 2;
 /// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
 const START_AFTER_WORK: Span = Span::from_ms(60_000);
+/// A move would end a running cron job, such as a dump. But some of them never end.
+const CRON_JOB_WAIT_MAX: Span = Span::from_ms(3_600_000);
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnPlacement {
     /// Until when somebody was at work on this server; [`Instant::NEVER`] while he is.
     worked_until: Instant,
+    pub(crate) has_cron_job: bool,
     held: BTreeMap<Name, Held>,
 }
 
 #[derive(Debug, Default)]
 struct Held {
     failing_since: Option<Instant>,
-    /// When the work ended that may have caused the fault. Later work does not count, because cron may run Compose each minute.
+    /// When the work ended that may have caused the fault. Only one end after its start counts, because cron may run Compose each minute.
     first_work_ended: Option<Instant>,
     has_waited: bool,
     has_worked: bool,
@@ -54,14 +57,16 @@ impl OwnPlacement {
             Condition::Fails => _ = held.failing_since.get_or_insert(now),
         }
         let work_ended = Some(self.worked_until).filter(|at| Instant::ZERO < *at && *at <= now);
-        let is_recent = |at: &Instant| now.since(*at) < START_AFTER_WORK;
-        held.first_work_ended =
-            held.failing_since.and(held.first_work_ended.or(work_ended.filter(is_recent)));
-        let is_starting = held.first_work_ended.as_ref().is_some_and(is_recent);
-        held.has_waited = held.failing_since.is_some_and(|since| {
-            (now.since(since.max(self.worked_until)) >= patience && !is_starting)
-                || now.since(since) >= WAIT_MAX
-        });
+        let Some(since) = held.failing_since else {
+            (held.first_work_ended, held.has_waited) = (None, false);
+            return;
+        };
+        if held.first_work_ended.is_none_or(|at| at < since) {
+            held.first_work_ended = work_ended;
+        }
+        let is_starting = held.first_work_ended.is_some_and(|at| now.since(at) < START_AFTER_WORK);
+        held.has_waited = (now.since(since.max(self.worked_until)) >= patience && !is_starting)
+            || now.since(since) >= WAIT_MAX;
     }
 
     /// Whether a fault has had its time.
@@ -84,9 +89,56 @@ impl OwnPlacement {
     ) -> bool {
         let held = self.held.entry(endpoint.clone()).or_default();
         held.home_well_since = is_well.then(|| held.home_well_since.unwrap_or(now));
+        let after = if self.has_cron_job { after.plus(CRON_JOB_WAIT_MAX) } else { after };
         let may_begin = held.returns < RETURNS_MAX && self.worked_until <= now;
         let is_due = held.home_well_since.take_if(|since| may_begin && now.since(*since) >= after).is_some();
         held.returns += u8::from(is_due);
         is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Span = Span::from_ms(5_000);
+
+    /// The first second at which `is_reached` holds.
+    fn first_second(is_reached: impl Fn(&mut OwnPlacement, u64, Instant, &Name) -> bool) -> Option<u64> {
+        let (mut own, www) = (OwnPlacement::default(), "www".parse().unwrap());
+        (0..10_000).find(|second| {
+            is_reached(&mut own, *second, Instant::ZERO.after(Span::from_ms(second * 1_000)), &www)
+        })
+    }
+
+    /// For a fault that begins at second 100.
+    fn end_of_wait(is_at_work: impl Fn(u64) -> bool) -> Option<u64> {
+        first_second(|own, second, now, www| {
+            own.take_work(now, is_at_work(second));
+            own.follow(now, www, if second < 100 { Condition::Works } else { Condition::Fails }, PATIENCE);
+            own.has_waited(www)
+        })
+    }
+
+    #[test]
+    fn an_earlier_login_takes_nothing_from_the_minute_after_the_work() {
+        assert_eq!(end_of_wait(|second| second == 10), Some(105));
+        assert_eq!(end_of_wait(|second| second == 49 || (101..110).contains(&second)), Some(170));
+    }
+
+    #[test]
+    fn the_wait_has_a_bound_if_the_operator_stays() {
+        assert_eq!(end_of_wait(|_| true), Some(100 + WAIT_MAX.as_ms() / 1_000));
+    }
+
+    #[test]
+    fn a_return_waits_for_a_cron_job_but_not_for_ever() {
+        for (ends_at, returns_at) in [(0, 5), (200, 200), (u64::MAX, 3_605)] {
+            let due = first_second(|own, second, now, www| {
+                own.has_cron_job = second < ends_at;
+                own.is_return_due(now, www, true, PATIENCE)
+            });
+            assert_eq!(due, Some(returns_at));
+        }
     }
 }

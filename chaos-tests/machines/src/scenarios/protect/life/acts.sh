@@ -4,10 +4,13 @@
 # `dump`; `crash_app`; `new_code`; `prepare`, which runs once before stead comes; and $uploads.
 
 n=$(date +%s)
-# Its job is always running.
+# One job leaves a process that always runs. The other takes long, once, on a server that has /run/slow.
 install_crontab() {
-    printf '#!/bin/sh\nexec flock --nonblock /run/report sleep 7200\n' | install /dev/stdin /usr/local/bin/report
-    printf '%s /usr/local/bin/report\n' @reboot '* * * * *' | crontab -
+    printf '#!/bin/sh\nsetsid --fork flock --nonblock /run/report sleep 7200 > /dev/null 2>&1\n' | install /dev/stdin /usr/local/bin/report
+    {
+        printf '%s /usr/local/bin/report\n' @reboot '* * * * *'
+        echo '@reboot rm /run/slow && sleep 100 && touch /run/finished'
+    } | crontab -
 }
 until_database_answers() { for _ in $(seq 300); do if echo 'select 1' | sql; then return; fi; sleep 0.2; done; false; }
 new_key() { rm -f /tmp/key /tmp/key.pub; ssh-keygen -q -t ed25519 -N '' -f /tmp/key; cat /tmp/key.pub; }
