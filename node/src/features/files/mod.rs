@@ -131,7 +131,7 @@ pub(crate) fn dump_command(
     let unusable = |source| DumpError { path: path.into(), source };
     let tree = tree::Tree::open(path, spec.intake).map_err(unusable)?;
     if let Some(mirror) = spec.mirror() {
-        let archive = mirror::archive::command(&tree, mirror, &home(data_dir, name));
+        let archive = mirror::archive::command(tree, mirror, &home(data_dir, name));
         let (command, lock) = archive.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
         return Ok((command, Some(lock)));
     }

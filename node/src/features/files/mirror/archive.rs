@@ -10,12 +10,16 @@ use std::time::{Duration, SystemTime};
 use stead_proto::features::files::spec::{Mirror, Owners};
 use tokio::process::Command;
 
+use super::attribute_totals::Totals;
+use crate::base::clock;
 use crate::features::files::sandbox::{Purpose, User};
 use crate::features::files::tree::Tree;
 
 /// Its time is when the directory was last whole and current. A backup holds a shared lock on it.
 const MARKER: &str = "current";
 const AGE_MAX: Duration = Duration::from_secs(1_800);
+/// The kernel's times lag behind the clock by less. So this pause keeps the changes before a backup apart from those during it.
+const TICK_MAX: Duration = Duration::from_millis(50);
 /// Defines `describe OWNERS EXPRESSION…`, which prints a checksum of the entries that `find` gets with that expression: their names, kinds,
 /// modes, times, sizes, and links of both kinds. `OWNERS` has how many belong to each. Archives have that checksum, so it does not change.
 /// `tar` stores no socket, and no hard link of a pipe.
@@ -27,27 +31,35 @@ describe() {
         tr '\n\0' '?\n' | { awk '{ if (!($1 in first)) first[$1] = NR; $1 = first[$1]; print }'; echo "$owners"; } | sha256sum | cut -c -64
 }
 "#;
-/// Gets an option for the owners, and the excluded paths. Those are plain, so the shell may split them. The pause keeps the
-/// changes before it apart from those during the backup, whatever the resolution of the kernel's times.
+/// Gets an option for the owners, and the excluded paths. Those are plain, so the shell may split them.
 const SCRIPT: &str = r#"set -f; for path; do not_read="$not_read --exclude=./$path" not_checked="$not_checked -path ./$path -o"; done
-begun=$(date +%s.%N); sleep 0.05
 left_out="( $not_checked -name .stead-* ) -prune -o"
 checksum=$(describe "$(find . $left_out ! -type s -printf '%U/%G\n' | sort -S 400M | uniq -c)" $left_out)
-tar --create --pax-option="comment=stead-tree-$checksum,globexthdr.name=GlobalHead,globexthdr.mtime=0" \
+tar --create --pax-option="comment=stead-tree-$checksum-attributes-$ATTRIBUTES,globexthdr.name=GlobalHead,globexthdr.mtime=0" \
     --sort=name --format=posix --pax-option=delete=atime,delete=ctime,exthdr.name=%d/PaxHeaders/%f --sparse --acls \
     --xattrs --xattrs-include='user.*' --warning=no-file-ignored --warning=no-file-changed $0 --exclude='.stead-*' --anchored $not_read . || [ $? = 1 ] || exit
-changed=$(find . $left_out -newerct "@$begun" -print -quit) && [ -z "$changed" ] && exit
+changed=$(find . $left_out -newerct "@$BEGUN" -print -quit) && [ -z "$changed" ] && exit
 echo 'error: the directory has changed during the backup. Only a standby can keep it still' >&2; exit 1"#;
 /// The parts of a script that unpacks its input, enters the result, and fails unless that has the checksum in the archive's first header.
-/// Only root could give files away, so the owners are those that `tar` lists.
+/// Only root could give files away, so the owners are those that `tar` lists. So are the ACLs, which may name accounts that this server lacks,
+/// and the attributes. Older archives have no [`Totals`] of those.
 pub(crate) const UNPACK: [&str; 2] = [
     DESCRIBE_TREE,
     r#"dd bs=1024 count=1 iflag=fullblock status=none > header
-mkdir tree
-cat header - | {
+mkdir tree; mkfifo copy
+{ tar --list -vv --acls --xattrs --xattrs-include='user.*' 2> /dev/null || true; cat > /dev/null; } < copy | awk -F , '
+    /^  a: / { for (n = 1; n <= NF; n++) named += ($n !~ /::/) }
+    /^  x: / { attributes++; bytes += substr($0, 6, index(substr($0, 6), " ")) }
+    END { printf "%.0f-%.0f-%.0f\n", named, attributes, bytes }' > totals &
+cat header - | tee copy | {
     tar --extract --directory tree --same-permissions --no-same-owner --numeric-owner --delay-directory-restore --warning=no-timestamp -vv > list
     cat > /dev/null
 }
+wait $!; rm copy
+if wanted=$(grep -aoE 'stead-tree-[0-9a-f]{64}-attributes-[0-9-]+' header) && [ "${wanted#*-attributes-}" != "$(cat totals)" ]; then
+    echo 'error: the ACLs or attributes differ from those that were backed up' >&2
+    exit 1
+fi
 cd tree
 for_each='-type d ! -perm -500 -exec chmod u+rx {} ;'
 found=$(describe "$(cut -d ' ' -f 2 ../list | sort | uniq -c)")
@@ -59,8 +71,9 @@ chmod -R u+rw .
 "#,
 ];
 
+/// Blocks.
 pub(in crate::features::files) fn command(
-    tree: &Tree,
+    tree: Tree,
     mirror: &Mirror,
     home: &Path,
 ) -> io::Result<(Command, File)> {
@@ -75,6 +88,11 @@ pub(in crate::features::files) fn command(
     let mut command = tree.command_of(&root, "/bin/sh", Purpose::Archive)?;
     let owners = if mirror.owners == Owners::Numbers { "--numeric-owner" } else { "" };
     command.args(["-c", &[DESCRIBE_TREE, SCRIPT].concat(), owners]).args(&mirror.exclude);
+
+    let begun_ms = clock::unix_ms() + 1;
+    std::thread::sleep(TICK_MAX);
+    command.env("BEGUN", format!("{}.{:03}", begun_ms / 1_000, begun_ms % 1_000));
+    command.env("ATTRIBUTES", Totals::of(tree.into_top(), &mirror.exclude)?.to_string());
     Ok((command, marker))
 }
 

@@ -54,6 +54,28 @@ fn the_proof_fails_for_an_archive_that_has_lost_anything() {
     }
 }
 
+#[needs(root)]
+#[test]
+fn the_proof_fails_for_an_archive_without_its_access_lists_or_attributes() {
+    let [_, standby] = servers(ALL_KINDS);
+    standby.run("mkdir -p var/cache; touch var/cache/page");
+    for name in ["c", "empty", "var/cache/page"] {
+        let path = standby.path().join(name);
+        setxattr(&path, "user.type, or 7 more", b"text", XattrFlags::empty()).unwrap();
+        let list = ACCESS_LISTS[usize::from(path.is_dir())];
+        setxattr(&path, list, &super::access_list(4_321), XattrFlags::empty()).unwrap();
+    }
+    back_up(&standby);
+    assert_eq!(prove(&standby), Ok(()));
+    standby.run("head -c 1024 ../tar > ../header");
+    for (kept, is_whole) in [("--acls --xattrs", true), ("--acls", false), ("--xattrs", false)] {
+        standby
+            .run(&format!("tar --create --format=posix --exclude=cache {kept} . | cat ../header - > ../tar"));
+        let proven = prove(&standby).map_err(|error| error.contains("ACLs or attributes differ"));
+        assert_eq!(proven, if is_whole { Ok(()) } else { Err(true) }, "{kept}");
+    }
+}
+
 /// Writes `tar` beside the directory.
 pub(super) fn back_up(server: &Server) {
     Marker::open(&server.copy.settings.home).unwrap().set_current(Some(Duration::ZERO)).unwrap();
@@ -75,6 +97,6 @@ fn command(server: &Server) -> io::Result<(Command, File)> {
     let tree = Tree::open(&server.path(), server.copy.settings.intake).unwrap();
     let mirror =
         Mirror { endpoint: "www".parse().unwrap(), exclude: vec!["var/cache".into()], owners: Owners::Names };
-    let (command, lock) = archive::command(&tree, &mirror, &server.copy.settings.home)?;
+    let (command, lock) = archive::command(tree, &mirror, &server.copy.settings.home)?;
     Ok((command.into_std(), lock))
 }
