@@ -169,6 +169,15 @@ own_sockets() {
     done
 }
 
+# What cannot become a job: sockets that start a service for each connection, and the units of users that run without a login.
+grep -ERils --include '*.socket' '^Accept *= *(yes|true|on|1)' /etc/systemd/system/sockets.target.wants | while read -r link; do
+    [ ! -f "/etc/systemd/system/${link##*/}" ] || say other-unit "${link##*/}" systemd
+done
+getent passwd | while IFS=: read -r user _ _ _ _ home _; do
+    [ -e "/var/lib/systemd/linger/$user" ] || continue
+    for link in $(find_paths "$home/.config/systemd/user" -maxdepth 2 -path '*.wants/*' -type l -printf '%f\0'); do say other-unit "$link" "$user"; done
+done
+
 for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
     property() { systemctl show --value --property "$1" -- "$unit"; }
     case $unit in stead.service | stead-*) continue ;; esac
@@ -222,6 +231,11 @@ is_own_crontab() {
     grep -qsF " $1 " /var/lib/dpkg/status && ! grep -qF " $1 $(md5sum < "$1" | cut -c -32)" /var/lib/dpkg/status
 }
 
+# `stead protect` looks there for code that another server could change.
+text_of_root() {
+    dd if="$1" iflag=nonblock bs=64k count=1 2> /dev/null | grep -EIv '^[[:space:]]*(#[^!]|$)' | tr '\t\r' '  ' | tag cron-text "$1"
+}
+
 # Reads the lines that the user $1 runs. What they write to, such as a dump, must not become a part of the release.
 scripts_of_cron() {
     tr -s " ;&|()\"'" '[\n*]' | grep -a '^/' | sort -u | while read -r script; do
@@ -230,8 +244,10 @@ scripts_of_cron() {
         real=${real%/}/${script##*/}
         target=$(realpath -e -- "$real" 2> /dev/null)
         if [ ! -f "$target" ] || is_system "$real" || is_system "$target" || is_packaged "$target"; then continue; fi
-        say cron-script "$real" "$1"
-        say cron-script "$target" "$1"
+        [ "$script" = "$target" ] || say link "$script" "$target"
+        say cron-script "$real"
+        say cron-script "$target"
+        [ "$1" != root ] || text_of_root "$target"
     done
 }
 
@@ -243,6 +259,7 @@ for file in $(find_paths /var/spool/cron /etc/crontab /etc/cron.d /etc/cron.hour
     if is_own_crontab "$decoded"; then
         say cron "$decoded" "$(printf '%s\n' "$jobs" | grep -acv if-holder)"
         case $decoded in /etc/crontab | /etc/cron.d/*) of_root=' root ' ;; /etc/* | */root) of_root=. ;; *) of_root='^$' ;; esac
+        [ "$of_root" = '^$' ] || text_of_root "$decoded"
         printf '%s\n' "$jobs" | grep -a "$of_root" | scripts_of_cron root
         printf '%s\n' "$jobs" | grep -av "$of_root" | scripts_of_cron other
     fi

@@ -40,7 +40,7 @@ impl Findings {
                 &nft::list(&["--json", "list", "chains"]).unwrap_or_default(),
             ),
             banned,
-            scheduled: super::scheduled::find(std::path::Path::new("/")),
+            scheduled: super::scheduled::find(&super::Root("/".into())),
         }
     }
 }

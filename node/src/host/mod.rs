@@ -4,7 +4,7 @@ pub(crate) mod containers;
 pub(crate) mod inspection;
 pub(crate) mod logins;
 pub(crate) mod root;
-mod scheduled;
+pub(crate) mod scheduled;
 pub(crate) mod sshd_journal;
 pub(crate) mod work;
 

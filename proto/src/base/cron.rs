@@ -1,12 +1,14 @@
-//! Whether all of a line in a crontab runs only on the holder.
+//! Reads the lines of a crontab: who runs each, and whether all of it runs only on the holder.
 //!
 //! cron gives the line to a shell. `stead if-holder` guards one command of it, and exits with 0 elsewhere. So the shell still runs what
 //! follows `&&` there, and still empties the file after `>`.
 
-use alloc::{string::String, vec::Vec};
+use super::shell::Script;
+use alloc::{format, string::String};
 
 /// If this is a job, no line needs a guard.
 pub const UNIT: &str = "cron.service";
+pub const SYSTEM_CRONTAB: &str = "/etc/crontab";
 /// Ends the name of a crontab in an inspection, if it has a line that is [`Guard::Partial`].
 pub const PARTLY_GUARDED: &str = " (partly guarded)";
 /// How to write a line, for every message that advises it.
@@ -25,16 +27,45 @@ pub enum Guard {
 #[must_use]
 pub fn guard_of(line: &str) -> Option<Guard> {
     let line = line.trim();
-    if !line.starts_with(|first: char| first.is_ascii_digit() || matches!(first, '*' | '@')) {
+    if !is_job(line) {
         return None;
     }
-    let Command { words, has_more } = Command::read(before_input(line));
+    let Script { commands, has_more } = Script::read(before_input(line));
     let is_guard = |pair: &[String]| matches!(pair, [program, verb] if program.rsplit('/').next() == Some("stead") && verb == "if-holder");
-    Some(match (words.windows(2).any(is_guard), has_more) {
+    Some(match (commands.concat().windows(2).any(is_guard), has_more) {
         (false, _) => Guard::Missing,
         (true, true) => Guard::Partial,
         (true, false) => Guard::Whole,
     })
+}
+
+/// cron's other files are scripts.
+#[must_use]
+pub fn is_crontab(path: &str) -> bool {
+    path == SYSTEM_CRONTAB || path.starts_with("/etc/cron.d/") || path.starts_with("/var/spool/cron/")
+}
+
+/// What root's shell gets of a line in the crontab at `path`: a command, or a variable.
+pub(super) fn part_for_root(path: &str, line: &str) -> Option<String> {
+    let mut rest = line.trim();
+    if !is_job(rest) {
+        let (name, value) = rest.split_once('=')?;
+        return Some(format!("{}='{}'", name.trim(), value.trim().trim_matches(['"', '\''])));
+    }
+    let time_fields = if rest.starts_with('@') { 1 } else { 5 };
+    for _ in 0..time_fields {
+        rest = rest.split_once([' ', '\t'])?.1.trim_start();
+    }
+    let (user, command) = if path.starts_with("/etc/") {
+        rest.split_once([' ', '\t'])?
+    } else {
+        (path.rsplit('/').next()?, rest)
+    };
+    (user == "root").then(|| before_input(command).into())
+}
+
+fn is_job(line: &str) -> bool {
+    line.starts_with(|first: char| first.is_ascii_digit() || matches!(first, '*' | '@'))
 }
 
 /// cron ends the command at the first `%` without a backslash, also between quotes.
@@ -43,55 +74,9 @@ fn before_input(line: &str) -> &str {
     parts.find(|before| !before.ends_with('\\')).unwrap_or(line)
 }
 
-/// A line as the shell splits it.
-struct Command {
-    words: Vec<String>,
-    /// Whether the shell does anything besides starting one program.
-    has_more: bool,
-}
-
-impl Command {
-    fn read(line: &str) -> Self {
-        let (mut words, mut word, mut has_more) = (Vec::new(), String::new(), false);
-        let (mut letters, mut quote) = (line.chars(), None);
-        while let Some(letter) = letters.next() {
-            match (quote, letter) {
-                (Some(open), _) if letter == open => quote = None,
-                (Some('\''), _) => word.push(letter),
-                (_, '\\') => word.extend(letters.next()),
-                (_, '`') => has_more = true,
-                (Some(_), '$') if letters.as_str().starts_with('(') => has_more = true,
-                (None, '\'' | '"') => quote = Some(letter),
-                (None, '#') if word.is_empty() => break,
-                (None, '>') => match after_harmless_target(letters.as_str()) {
-                    Some(rest) => letters = rest.chars(),
-                    None => has_more = true,
-                },
-                (None, ' ' | '\t' | ';' | '&' | '|' | '(' | ')') => {
-                    has_more |= !letter.is_whitespace();
-                    if !word.is_empty() {
-                        words.push(core::mem::take(&mut word));
-                    }
-                }
-                _ => word.push(letter),
-            }
-        }
-        words.push(word);
-        Self { words, has_more: has_more || quote.is_some() }
-    }
-}
-
-/// What follows a redirection that writes to no file. `text` comes after its `>`.
-fn after_harmless_target(text: &str) -> Option<&str> {
-    let target = text.trim_start_matches('>').trim_start();
-    let rest = ["/dev/null", "&1", "&2"].iter().find_map(|harmless| target.strip_prefix(harmless))?;
-    (rest.is_empty() || rest.starts_with([' ', '\t'])).then_some(rest)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::format;
 
     fn expect(guard: Guard, commands: &[&str]) {
         for command in commands {

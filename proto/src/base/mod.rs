@@ -9,8 +9,10 @@ pub(crate) mod marks;
 #[cfg(feature = "weaken")]
 pub mod marks;
 pub(crate) mod peak;
+pub mod root_code;
 pub mod rules;
 pub mod sentences;
+mod shell;
 pub mod sign;
 pub(crate) mod text;
 pub mod time;

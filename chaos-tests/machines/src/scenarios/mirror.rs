@@ -101,6 +101,11 @@ pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     ensure!(laptop.try_to_enter("stead move www --to web2")?.exit_code == Some(1));
     web2.run("rm /etc/forge.cron")?;
 
+    println!("the standby's cron runs a script of the mirror as root");
+    web2.run("mkdir -p /etc/cron.d; echo '@yearly root cd /srv/forge && sh tidy' > /etc/cron.d/forge")?;
+    print!("{}", is_told("cron runs \"/srv/forge/tidy\" as root")?);
+    web2.run("echo '@yearly root cd /srv/forge && tar cf /root/forge.tar .' > /etc/cron.d/forge")?;
+
     println!("a mass deletion is rejected");
     web1.run("mkdir /srv/new; cd /srv/new; head -c 50M /dev/urandom | split -b 100k; touch -d 2020-01-01 *; mv /srv/new /srv/forge/pictures")?;
     has_pictures(512)?;

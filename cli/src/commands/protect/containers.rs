@@ -295,7 +295,7 @@ impl Part<'_> {
         let (name, mut rank) = (self.name, u8::from(!self.service.ports.is_empty()));
         for port in self.service.ports.iter().filter(|port| port.is_public() && !is_database) {
             match (port.number(), port.protocol.as_str()) {
-                (Some(number), "udp") => _ = plan.open.insert(format!("{number}/udp")),
+                (Some(number), "udp") => plan.add_udp_port(number, name),
                 (Some(number @ (80 | 443)), _) => (rank, _) = (2, plan.ports.insert(number)),
                 (number, _) => plan.other_ports.extend(number),
             }

@@ -4,6 +4,7 @@ use super::plan::{Fate, Job, Plan};
 use super::survey::Survey;
 use stead_proto::cron::{GUARDED_FORM, UNIT};
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::root_code;
 use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
 const CRON: &str = "cron";
@@ -28,14 +29,9 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
             plan.leave(path, CRON, why);
         }
     }
-    for (script, is_run_by_root) in &survey.cron_scripts {
-        let is_shared =
-            plan.places.iter().any(|place| place.fate.is_directory() && is_within(script, &place.path));
-        if is_shared && *is_run_by_root {
-            plan.obstacles.push(format!(
-                "A cron job of root runs {script}, which the other server could change. Move that script, or the job to the crontab of the application's user."
-            ));
-        } else if is_plain_path(script) {
+    refuse_shared_code_of_root(plan, survey);
+    for script in &survey.cron_scripts {
+        if is_plain_path(script) {
             plan.add(script, CRON, Fate::Release);
         } else {
             plan.leave(script, CRON, "its path has unusual characters");
@@ -47,6 +43,20 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
         plan.notes.push(
             "cron will run only on the server that serves the site. If its jobs need other files than those above, add them to [release].".into(),
         );
+    }
+}
+
+fn refuse_shared_code_of_root(plan: &mut Plan, survey: &Survey) {
+    for (file, text) in &survey.cron_texts {
+        for code in root_code::named_in(file, text) {
+            let link = survey.links.iter().rfind(|(link, _)| is_within(&code, link));
+            let real = link.map_or(code.clone(), |(link, target)| code.replacen(link, target, 1));
+            if plan.places.iter().any(|place| place.fate.is_directory() && is_within(&real, &place.path)) {
+                plan.obstacles.push(format!(
+                    "{file} makes root run {code}, which the other server could change. Move that job to the crontab of the application's user."
+                ));
+            }
+        }
     }
 }
 

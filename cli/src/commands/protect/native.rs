@@ -28,15 +28,18 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
     for unit in others.into_iter().chain(redis) {
         add_unit(plan, survey, unit, caches);
     }
+    for (name, user) in &survey.other_units {
+        let why = "stead cannot move a unit of `systemctl --user`, or a socket with Accept=yes. Make it a service in /etc/systemd/system";
+        plan.leave(name, user, why);
+    }
     for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
         match (listener.is_tcp, listener.port, listener.unit.as_str()) {
             (true, port, "ssh.service" | "sshd.service") => plan.ssh_port = Some(port),
             // Their ports come from the Compose files.
             (_, _, "docker.service" | "stead.service") | (false, 68 | 546, _) | (true, 22, _) => {}
             (true, port @ (80 | 443), _) => _ = plan.ports.insert(port),
-            (true, port, unit) if plan.jobs.iter().any(|job| job.target.name() == unit) => {
-                _ = plan.other_ports.insert(port)
-            }
+            (true, port, unit) if is_job(plan, unit) => _ = plan.other_ports.insert(port),
+            (false, port, unit) if is_job(plan, unit) => plan.add_udp_port(port, unit),
             (is_tcp, port, _) => {
                 plan.open.insert(format!("{port}{}", if is_tcp { "" } else { "/udp" }));
             }
@@ -72,6 +75,10 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
 /// Whether an application may run without being a job, as one in PHP does.
 pub(super) fn runs_on_standby(survey: &Survey) -> bool {
     survey.units.iter().any(|unit| is_php(&unit.name) || unit.name == "apache2.service")
+}
+
+fn is_job(plan: &Plan, unit: &str) -> bool {
+    plan.jobs.iter().any(|job| job.target.name() == unit)
 }
 
 fn is_php(unit: &str) -> bool {

@@ -111,6 +111,15 @@ impl Plan {
         self.add(path, user, Fate::Uncovered(why.into()));
     }
 
+    /// For a port of a job. Only TCP is forwarded.
+    pub(super) fn add_udp_port(&mut self, port: u16, user: &str) {
+        if self.open.insert(format!("{port}/udp")) {
+            self.notes.push(format!(
+                "UDP port {port} of {user} will answer only at the server that serves the site, while the domain lists both. A client must try the other address, or TCP."
+            ));
+        }
+    }
+
     /// Adds a file or a directory, with the data in it.
     pub(super) fn add_path(&mut self, survey: &Survey, path: &str, user: &str, purpose: Purpose) {
         let (named, path) = (path, survey.real(path));

@@ -46,8 +46,12 @@ pub(super) struct Survey {
     pub(super) sessions: Option<String>,
     /// Crontabs, each with the number of its lines that `stead if-holder` does not guard as a whole.
     pub(super) crontabs: BTreeMap<String, u32>,
-    /// The operator's own programs that they name, each with whether root runs it.
-    pub(super) cron_scripts: BTreeMap<String, bool>,
+    /// The operator's own programs that they name.
+    pub(super) cron_scripts: BTreeSet<String>,
+    /// The text of the crontabs and scripts in which root has jobs, by path.
+    pub(super) cron_texts: BTreeMap<String, String>,
+    /// Units that cannot become jobs, each with whose it is.
+    pub(super) other_units: Vec<(String, String)>,
     pub(super) database_settings: Vec<DatabaseSetting>,
     /// By real path.
     pub(super) places: BTreeMap<String, Facts>,
@@ -168,9 +172,9 @@ impl Survey {
             ["found", path] => self.found.push(path.into()),
             ["sessions", path] => self.sessions = Some(path.into()),
             ["cron", path, lines] => _ = self.crontabs.insert(path.into(), lines.parse().ok()?),
-            ["cron-script", path, user] => {
-                *self.cron_scripts.entry(path.into()).or_default() |= user == "root"
-            }
+            ["cron-script", path] => _ = self.cron_scripts.insert(path.into()),
+            ["cron-text", path, line] => self.cron_texts.entry(path.into()).or_default().extend([line, "\n"]),
+            ["other-unit", name, user] => self.other_units.push((name.into(), user.into())),
             ["cron-line", path, line] => {
                 if guard_of(line).is_some_and(|guard| guard != Guard::Whole) {
                     let unguarded = self.crontabs.entry(path.into()).or_default();

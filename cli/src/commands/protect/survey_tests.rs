@@ -62,11 +62,38 @@ fn the_scripts_of_a_crontab_are_found_and_its_output_is_not() {
         r#"cd /opt; touch dump dump.gz mail.php; chmod +x dump; ln -s dump link
         echo "0 3 * * * root /opt/link > /opt/dump.gz && /usr/bin/env sh -c 'php /opt/mail.php';/opt/missing.sh" > /etc/cron.d/own"#,
     );
-    let found = survey
-        .cron_scripts
-        .iter()
-        .filter(|(script, is_run_by_root)| script.starts_with("/opt/") && **is_run_by_root);
-    assert_eq!(Vec::from_iter(found.map(|(script, _)| script)), ["/opt/dump", "/opt/link", "/opt/mail.php"]);
+    let found = survey.cron_scripts.iter().filter(|script| script.starts_with("/opt/"));
+    assert_eq!(Vec::from_iter(found), ["/opt/dump", "/opt/link", "/opt/mail.php"]);
+}
+
+#[needs(root)]
+#[test]
+fn a_script_of_cron_that_runs_an_upload_as_root_is_an_obstacle() {
+    for (command, is_refused) in [("php cron.php", true), ("tar cf /opt/uploads.tar .", false)] {
+        let survey = survey_after(&format!(
+            r"mkdir -p /srv/app/uploads; touch /srv/app/index.php; chown -R 33 /srv/app
+            printf '#!/bin/sh\n\n\tcd\t/srv/app/uploads\n{command}' > /opt/job.sh; echo '@daily root sh /opt/job.sh' > /etc/cron.d/own"
+        ));
+        let plan = plan_for(&survey, None, &[]);
+        let is_named =
+            |text: &String| text.starts_with("/opt/job.sh makes root run /srv/app/uploads/cron.php");
+        assert_eq!(plan.obstacles.iter().any(is_named), is_refused, "{plan:?}");
+    }
+}
+
+#[needs(root)]
+#[test]
+fn units_that_cannot_become_jobs_are_listed_as_not_covered() {
+    let survey = survey_after(
+        "echo ann:x:1234:1234::/run/ann:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        mount -t tmpfs none /etc/systemd; wants=/run/ann/.config/systemd/user/default.target.wants
+        mkdir -p /var/lib/systemd/linger /etc/systemd/system/sockets.target.wants $wants
+        touch /var/lib/systemd/linger/ann; ln -s ../bot.service $wants
+        cd /etc/systemd/system; echo Accept=Yes > git.socket; echo Accept=no > app.socket; ln -s $PWD/*.socket sockets.target.wants",
+    );
+    let plan = plan_for(&survey, None, &[]);
+    let units = plan.uncovered().map(|place| &place.path).filter(|path| !path.starts_with('/'));
+    assert_eq!(Vec::from_iter(units), ["git.socket", "bot.service"]);
 }
 
 #[needs(root)]

@@ -184,10 +184,23 @@ fn units_outside_containers_become_jobs_and_a_release() {
 }
 
 #[test]
+fn the_plan_names_each_udp_port_of_a_job_once() {
+    let first = survey(
+        "unit|game.service|1|game.service|/srv/game\nlistener|udp|0.0.0.0|7777|game.service\nlistener|udp|::|7777|game.service
+         listener|udp|0.0.0.0|51820|",
+    );
+    let notes = plan_for(&first, None, &[]).notes;
+    assert_eq!(
+        Vec::from_iter(notes.iter().filter_map(|note| note.strip_prefix("UDP port ")?.get(..4))),
+        ["7777"]
+    );
+}
+
+#[test]
 fn cron_and_sockets_become_jobs_but_the_scripts_of_anacron_are_not_covered() {
     let first = survey(
         "installed|anacron\nunit|cron.service|0|cron.service|cron\ncron|/var/spool/cron/crontabs/ann|2\ncron|/etc/crontab|5
-         cron|/etc/cron.daily/dump|3\ncron-script|/usr/local/bin/mail|root
+         cron|/etc/cron.daily/dump|3\ncron-script|/usr/local/bin/mail
          unit|shop.service|1|shop.service|gunicorn\nunit|shop.socket|1|shop.socket|",
     );
     let plan = plan_for(&first, None, &[]);
@@ -206,8 +219,12 @@ fn cron_and_sockets_become_jobs_but_the_scripts_of_anacron_are_not_covered() {
 #[test]
 fn root_may_run_no_script_of_a_mirror_by_cron() {
     for (user, obstacles) in [("root", 1), ("other", 0)] {
-        let (_, plan) =
-            planned(&shop(), &format!("cron-script|{VOLUMES}/shop_uploads/_data/cron.php|{user}"));
+        let (_, plan) = planned(
+            &shop(),
+            &format!(
+                "link|/srv/now|{VOLUMES}/shop_uploads/_data\ncron-text|/etc/crontab|@daily {user} cd /srv/now && php cron.php"
+            ),
+        );
         assert_eq!(plan.obstacles.len(), obstacles, "{plan:?}");
     }
 }

@@ -242,7 +242,7 @@ fn result(name: &Name, order: FilesOrder, answers: &[FilesAnswer]) -> Result<Str
         }
         FilesOrder::Reject => Ok(format!(
             "the change of {name} is undone; `stead status --all` shows the progress. \
-                 The first part of a slow deletion was not held: `stead files restore {name} --at TIME` brings that back"
+                 If files were deleted slowly, the first of them were not held: `stead files restore {name} --at TIME` brings those back"
         )),
         FilesOrder::Undo(_) => Ok(format!("the changes of {name} are undone")),
         FilesOrder::Restore(_) if files > 0 => Ok(format!("{files} of the files of {name} came back")),

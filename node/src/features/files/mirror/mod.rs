@@ -5,6 +5,7 @@
 
 mod accounts;
 pub(super) mod archive;
+mod attribute_totals;
 mod capture;
 mod contents;
 mod copy;
@@ -401,6 +402,11 @@ impl<'a> Mirroring<'a> {
         }
         if let Some(path) = root_inputs::first(&self.copy.settings, files, &root_inputs::SYSTEM_DIRECTORIES) {
             return Err(io::Error::other(format!("root takes orders from {path:?}. Add it to `exclude`")));
+        }
+        if let Some(path) = root_inputs::of_cron(&self.copy.settings) {
+            return Err(io::Error::other(format!(
+                "cron runs {path:?} as root. Give that job to the application's user"
+            )));
         }
         self.following.root_inputs_checked_at = Some(Instant::now());
         Ok(())

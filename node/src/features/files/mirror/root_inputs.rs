@@ -8,6 +8,7 @@ use stead_proto::limits::FILES_MAX;
 
 use super::copy::Settings;
 use crate::features::files::watcher::is_below;
+use crate::host::{Root, scheduled};
 
 /// A link from here makes a unit, a crontab or a server's configuration of its target.
 pub(super) const SYSTEM_DIRECTORIES: [&str; 2] = ["/etc", "/var/spool/cron"];
@@ -27,11 +28,21 @@ pub(super) fn first(settings: &Settings, mut files: Vec<PathBuf>, directories: &
             }
         }
     }
+    files.iter().find_map(|path| in_mirror(settings, path))
+}
+
+/// The first code in the mirror that cron runs as root.
+pub(super) fn of_cron(settings: &Settings) -> Option<PathBuf> {
+    scheduled::foreign_code_of_root(&Root::of_this_server(), |path| in_mirror(settings, path).is_some())
+}
+
+/// The path itself or where it leads, if that is copied.
+fn in_mirror(settings: &Settings, path: &Path) -> Option<PathBuf> {
     let is_copied = |path: &PathBuf| {
         let inner = path.strip_prefix(&settings.path).map(|inner| inner.as_os_str().as_bytes());
         inner.is_ok_and(|inner| !settings.exclude.contains(inner) && !is_below(&settings.exclude, inner))
     };
-    files.iter().flat_map(|path| [path.clone(), resolved(path)]).find(is_copied)
+    [path.into(), resolved(path)].into_iter().find(is_copied)
 }
 
 /// Its last parts may come only with the first copy.

@@ -224,6 +224,14 @@ fn only_the_first_scan_looks_at_everything_and_the_others_miss_nothing() {
 }
 
 #[test]
+fn a_file_with_an_attribute_is_a_finding_only_where_it_has_that() {
+    let mut all = with_photos();
+    rustix::fs::setxattr(all[0].path("2027/1"), "user.tag", b"a", rustix::fs::XattrFlags::empty()).unwrap();
+    settle(&mut all);
+    assert_eq!([all[0].skipped(), all[1].skipped()], [1, 0]);
+}
+
+#[test]
 fn after_more_events_than_the_kernel_keeps_a_scan_looks_at_everything() {
     let mut all = with_photos();
     let limit = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap();
