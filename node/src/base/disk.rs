@@ -112,6 +112,18 @@ pub(crate) fn ensure_own_parents(path: &Path) -> io::Result<()> {
     }
 }
 
+/// For a large file that was just written up to `end`. Linux then begins to store it, so the sync at the end has little left to wait for.
+#[cfg(target_os = "linux")]
+pub(crate) fn start_write_back(file: &File, end: u64) {
+    const WRITE_BACK_BYTES: u64 = 2 << 20;
+    if let Some(start) =
+        end.checked_sub(WRITE_BACK_BYTES).filter(|start| start.is_multiple_of(WRITE_BACK_BYTES))
+    {
+        let _ =
+            rustix::fs::fadvise(file, start, WRITE_BACK_BYTES.try_into().ok(), rustix::fs::Advice::DontNeed);
+    }
+}
+
 /// The size of the disk of `path`, and how much of it is free.
 pub(crate) fn total_and_free_bytes(path: &Path) -> Option<[u64; 2]> {
     let disk = rustix::fs::statvfs(path).ok()?;

@@ -15,8 +15,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ring::digest::{Context, SHA256};
 use rustix::fs::{
-    Advice, AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fadvise, fgetxattr, fsetxattr, linkat, mkdirat,
-    openat, renameat, renameat_with, unlinkat,
+    AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fgetxattr, fsetxattr, linkat, mkdirat, openat, renameat,
+    renameat_with, unlinkat,
 };
 use rustix::io::Errno;
 use stead_proto::features::files::spec::Intake;
@@ -27,7 +27,7 @@ use tokio::process::Command;
 use super::omissions::Omission;
 use super::sandbox::{self, Purpose, User};
 use super::watcher::{Paths, Watcher, is_below};
-use crate::base::disk::{Stamp, ensure_room};
+use crate::base::disk::{Stamp, ensure_room, start_write_back};
 use crate::base::no_follow::{self, is_absent, open_directory, open_file};
 use crate::base::{attributes, random, sys};
 
@@ -35,7 +35,6 @@ use crate::base::{attributes, random, sys};
 const MARKER: &str = ".stead-files";
 /// A file that is being fetched. Those of a batch have a number after this.
 const PARTIAL: &str = ".stead-partial";
-const WRITE_BACK_BYTES: u64 = 2 << 20;
 const ACCESS_LIST: &[u8] = attributes::ACCESS_LISTS[0];
 /// Room for 127 entries.
 const ACCESS_LIST_BYTES_MAX: usize = 1_024;
@@ -527,15 +526,7 @@ impl Partial {
             hash.update(&chunk);
             self.file.write_all(&chunk)?;
             bytes += length(&chunk);
-            if bytes.is_multiple_of(WRITE_BACK_BYTES) {
-                // Linux then begins to write, so the sync at the end has little left to wait for.
-                let _ = fadvise(
-                    &self.file,
-                    bytes - WRITE_BACK_BYTES,
-                    WRITE_BACK_BYTES.try_into().ok(),
-                    Advice::DontNeed,
-                );
-            }
+            start_write_back(&self.file, bytes);
         }
         self.describe(content.mode, content.modified_unix_ms)?;
         Ok(hash.finish().as_ref() == content.hash)

@@ -18,7 +18,7 @@ use super::manifest::{Block, Hash, Kind, offset_of, parent_of};
 use super::parallel;
 use super::plan::{Plan, Replacement};
 use super::scanner::{Known, Scanner};
-use crate::base::disk::ensure_room;
+use crate::base::disk::{ensure_room, start_write_back};
 use crate::base::no_follow::path_of;
 
 /// In the top directory, because no link leads from one mount to another. Only root can enter it.
@@ -85,6 +85,7 @@ impl Staging {
         // The write may fail halfway.
         fetched.insert(number, Hash::HOLE);
         staged.write_all_at(data, offset_of(number))?;
+        start_write_back(&staged, offset_of(number) + file.inode.block_bytes(number));
         fetched.insert(number, hash);
         Ok(true)
     }
