@@ -27,6 +27,7 @@ pub(crate) fn add(samples: &mut Samples) {
         directory: Some("/var/lib/www".into()),
         group: Some("caddy".into()),
         reload: Some(Reload::Unit("caddy".into())),
+        certbot: None,
     };
     let seen = CertificateSeen {
         name: name("www"),
@@ -39,10 +40,12 @@ pub(crate) fn add(samples: &mut Samples) {
     let claim = CertificateClaim { name: name("www"), leaf: vec![0x30, 0], proof: vec![7; 3] };
     let reloads = every!(Reload: Unit("nginx".into()); Command(vec!["/bin/true".into()]););
     let conditions =
-        every!(Condition: Pending; Valid; Missing; Expiring { days_left: 21 }; Expired; NotLoaded;);
+        every!(Condition: Pending; Valid; Missing; Expiring { days_left: 21 }; Expired; NotLoaded; NewNames;);
     samples.add_all("certificate::Reload", reloads, limit);
     samples.add_all("certificates::Condition", conditions, limit);
     samples.add("certificate::CertificateSpec", spec.clone(), limit);
+    let certbot = Some("/etc/letsencrypt/live/www".into());
+    samples.add("certificate::CertificateSpec::certbot", CertificateSpec { certbot, ..spec.clone() }, limit);
     samples.add("certificates::CertificateSeen", seen.clone(), limit);
     samples.add("certificates::CertificateClaim", claim.clone(), limit);
     let site = Site { certificates: [(name("www"), spec)].into(), ..Site::default() };

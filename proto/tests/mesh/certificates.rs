@@ -39,8 +39,16 @@ fn with_certificate() -> World {
         server: None,
     };
     let (names, ca) = (["example.org".into()].into(), LETS_ENCRYPT.into());
-    let spec =
-        CertificateSpec { names, dns, ca, ca_root_file: None, directory: None, group: None, reload: None };
+    let spec = CertificateSpec {
+        names,
+        dns,
+        ca,
+        ca_root_file: None,
+        directory: None,
+        group: None,
+        reload: None,
+        certbot: None,
+    };
     state.site.certificates.insert(www(), spec);
     world.order(Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() });
     world.run_ms(1_000);

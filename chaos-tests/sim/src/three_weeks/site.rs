@@ -60,6 +60,7 @@ pub(super) fn genesis(plan: &Plan) -> Genesis {
 pub(super) fn site(plan: &Plan, files: Arc<Tree>) -> Site {
     let endpoint = domain(plan.lease_ms, Some(Forward::default()));
     let certificate = CertificateSpec {
+        certbot: None,
         names: [HOST.into()].into(),
         dns: dns(),
         ca: LETS_ENCRYPT.into(),

@@ -50,8 +50,9 @@ impl Served {
     /// Those that the site orders, each with stead's directory for it.
     pub(super) fn in_site(survey: &Survey, site: &Site) -> Vec<(String, Self)> {
         let with_directory = |served: Self| {
-            let (name, spec) =
-                site.certificates.iter().find(|(_, spec)| spec.names == served.lineage.names)?;
+            let (name, spec) = site.certificates.iter().find(|(_, spec)| {
+                spec.certbot == Some(served.live()) || spec.names == served.lineage.names
+            })?;
             Some((spec.directory.clone().unwrap_or_else(|| default_directory(name)), served))
         };
         Self::all(survey).into_iter().filter_map(with_directory).collect()

@@ -213,6 +213,7 @@ impl Text {
     fn certificates(&mut self, plan: &Plan, choices: &Choices) {
         for served in ordered(plan, choices) {
             let mut keys = vec![("names", list(&Vec::from_iter(served.lineage.names.iter().cloned())))];
+            keys.push(("certbot", quoted(&served.live())));
             if let Some(roots) = served.ca_root_file() {
                 keys.extend([("ca", quoted(&served.lineage.ca)), ("ca_root_file", quoted(roots))]);
             }

@@ -9,7 +9,7 @@ pub struct Certificate {
     pub name: String,
     /// The node's name.
     pub node: String,
-    /// `pending`, `valid`, `missing`, `expiring`, `expired`, `not-loaded`, or `unknown` without a recent report.
+    /// `pending`, `valid`, `missing`, `expiring`, `expired`, `not-loaded`, `new-names`, or `unknown` without a recent report.
     pub state: &'static str,
     /// The end of its lifetime.
     pub expires_unix_ms: Option<u64>,

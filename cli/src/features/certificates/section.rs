@@ -32,6 +32,7 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> CertificateSpec {
         directory: text("directory"),
         group: text("group"),
         reload: table.get("reload").and_then(|value| reload::read(&value.table()?)),
+        certbot: text("certbot"),
     };
     table.finish();
     spec
@@ -64,11 +65,12 @@ pub(crate) fn write(name: &Name, spec: &CertificateSpec) -> String {
     lines.set("names", list(&Vec::from_iter(spec.names.iter().cloned())));
     lines.set("dns", domain::write_dns(&spec.dns));
     lines.set("ca", quoted(&spec.ca));
-    let CertificateSpec { ca_root_file, directory, group, .. } = spec;
+    let CertificateSpec { ca_root_file, directory, group, certbot, .. } = spec;
     lines.set_texts([
         ("ca_root_file", ca_root_file.as_ref()),
         ("directory", directory.as_ref()),
         ("group", group.as_ref()),
+        ("certbot", certbot.as_ref()),
     ]);
     spec.reload.iter().for_each(|how| lines.set("reload", reload::write(how)));
     lines.0
@@ -95,6 +97,7 @@ mod tests {
     fn every_key_is_written_back() {
         let text = "[certificate.'a.b']\nnames = ['*.example.net']\nca = 'https://ca.example.net:14000/dir'\n\
                     ca_root_file = '/etc/ca.pem'\ndirectory = '/srv/tls'\ngroup = 'caddy'\nreload.command = ['/bin/true']\n\
+                    certbot = '/etc/letsencrypt/live/a'\n\
                     dns = { service = 'vultr', zone = 'example.net', token_file = '/etc/stead/net.token' }\n";
         let site = SiteFile::parse("site.toml", text).unwrap().site;
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);

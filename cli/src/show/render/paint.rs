@@ -35,7 +35,7 @@ pub(crate) fn tone(word: &str) -> Tone {
         | "active" | "yes" | "valid" | "protected" => Tone::Good,
         "degraded" | "behind" | "cut" | "ailing" | "unknown" | "holding page" | "unsure" | "drained"
         | "probation" | "open" | "throttled" | "lower" | "suspects" | "accused" | "flooded" | "shielded"
-        | "blind" | "expiring" | "not-loaded" | "unprotected" => Tone::Warn,
+        | "blind" | "expiring" | "not-loaded" | "new-names" | "unprotected" => Tone::Warn,
         "no quorum" | "differs" | "silent" | "lost" | "down" | "vacant" | "contested" | "unable"
         | "no limit" | "cut off" | "isolated" | "quarantined" | "missing" | "proves" | "expired" => Tone::Bad,
         _ => Tone::Plain,

@@ -25,7 +25,7 @@ use crate::base::replace::{self, Replacement};
 #[cfg(target_os = "linux")]
 use crate::holding::Pem;
 
-const CHAIN: &str = "fullchain.pem";
+pub(super) const CHAIN: &str = "fullchain.pem";
 const KEY: &str = "privkey.pem";
 /// Both in one file, for HAProxy.
 const COMBINED: &str = "combined.pem";

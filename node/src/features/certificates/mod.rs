@@ -8,6 +8,8 @@
 
 mod account;
 mod acme;
+#[cfg(target_os = "linux")]
+mod certbot;
 mod error;
 mod files;
 #[cfg(target_os = "linux")]

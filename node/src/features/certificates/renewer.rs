@@ -15,6 +15,7 @@ use stead_proto::site::Reload;
 
 use super::account::Account;
 use super::acme::{Ca, CaClock};
+use super::certbot::Certbot;
 use super::error::{Error, ReloadError};
 use super::files::{self, Directory, Pair};
 use super::job::Job;
@@ -79,6 +80,7 @@ pub(super) struct Renewer<'a> {
     directory: Directory,
     journal: Journal,
     installed: Option<Pair>,
+    certbot: Certbot,
     claim: Option<CertificateClaim>,
     read_at: Instant,
     clock: CaClock,
@@ -100,6 +102,7 @@ impl<'a> Renewer<'a> {
             directory: Directory { path, group: job.spec.group.clone() },
             journal: files::load(&job.data_file(JOURNAL)),
             installed: None,
+            certbot: Certbot::default(),
             claim: None,
             read_at: Instant::now(),
             clock: CaClock::default(),
@@ -119,6 +122,7 @@ impl<'a> Renewer<'a> {
         if self.read_at.elapsed() > READ_EVERY {
             self.read_files();
         }
+        self.certbot.look(&self.job.spec);
         if self.contact.is_over(self.uptime_s()) || (self.contact.failures == 0 && self.must_order(rank)) {
             let failure = self.contact_ca(rank).err();
             self.contact = match &failure {
@@ -127,6 +131,7 @@ impl<'a> Renewer<'a> {
             };
             self.contact_error = failure.map(|error| self.log_failure(&error.to_string()));
         }
+        self.follow_certbot();
         self.reload_if_due();
         self.report(rank);
     }
@@ -187,6 +192,9 @@ impl<'a> Renewer<'a> {
 
     fn must_order(&self, rank: Rank) -> bool {
         let (now_s, backoff) = (self.clock.now_s(), self.journal.backoff);
+        if self.certbot.better_pair(&self.job.spec, now_s).is_some() {
+            return false;
+        }
         match self.renews_at_s(rank) {
             Some(due_s) => now_s >= due_s && backoff.is_over(now_s),
             // Files that were deleted or moved are replaced without the pause that follows a success.
@@ -256,6 +264,19 @@ impl<'a> Renewer<'a> {
         Ok(lifetime)
     }
 
+    fn follow_certbot(&mut self) {
+        let Some(better) = self.certbot.better_pair(&self.job.spec, self.clock.now_s()) else { return };
+        if self.installed.as_ref().is_some_and(|installed| installed.leaf == better.leaf) {
+            return;
+        }
+        match self.directory.install(better) {
+            Ok(()) => self.read_files(),
+            Err(error) => {
+                tracing::debug!(%error, "cannot install certbot's certificate: this is tried again")
+            }
+        }
+    }
+
     fn reload_if_due(&mut self) {
         let Some(pair) = &self.installed else {
             self.failed_reload = None;
@@ -310,8 +331,12 @@ impl<'a> Renewer<'a> {
         let is_due = due_s.is_none_or(|due_s| now_s >= due_s);
         let failures = if is_due { backoff.failures.saturating_add(self.contact.failures) } else { 0 };
         let condition = renewal::condition(self.suitable().map(|leaf| leaf.lifetime), failures, now_s);
+        let new_names = bounded_text(&self.certbot.new_names(&self.job.spec, now_s).join(", "));
         let (condition, error) = match &self.failed_reload {
             Some(failed) if condition == Condition::Valid => (Condition::NotLoaded, Some(&failed.why)),
+            None if condition == Condition::Valid && !new_names.is_empty() => {
+                (Condition::NewNames, Some(&new_names))
+            }
             Some(_) | None => (condition, self.contact_error.as_ref().or(self.journal.error.as_ref())),
         };
         let seen = CertificateSeen {

@@ -125,6 +125,33 @@ fn an_existing_certificate_is_used_until_it_is_due_and_its_files_are_not_overwri
 }
 
 #[test]
+fn a_new_name_of_certbot_is_served_and_reported_until_certbot_fails_to_renew_it() {
+    let live = tempfile::tempdir().unwrap();
+    let mut server = Server::new(|spec| spec.certbot = Some(live.path().display().to_string()));
+    std::os::unix::fs::symlink("fullchain1.pem", live.path().join("fullchain.pem")).unwrap();
+    let order_by_certbot = |names| {
+        let (chain, key) = existing_for(names, 9);
+        fs::write(live.path().join("fullchain1.pem"), &chain).unwrap();
+        fs::write(live.path().join("privkey.pem"), key).unwrap();
+        chain
+    };
+    for (names, condition) in [(HOST, Condition::Valid), ("docs.example.org", Condition::NewNames)] {
+        let chain = order_by_certbot(names);
+        assert_eq!(server.start_on(0).condition, condition);
+        assert_ne!(server.read("fullchain.pem"), chain, "{names}");
+    }
+
+    let chain = order_by_certbot("www.example.org docs.example.org");
+
+    for today in [1, 65] {
+        assert!(server.start_on(today).problem().unwrap().ends_with(": docs.example.org"));
+        assert_eq!(server.read("fullchain.pem"), chain);
+    }
+    assert_eq!(server.start_on(84).expires_unix_s, Some(day(174)));
+    assert_eq!(server.sent("/finalize", "csr").len(), 2);
+}
+
+#[test]
 fn the_group_may_read_the_key() {
     let mut server = Server::new(|spec| spec.group = Some(rustix::process::getegid().as_raw().to_string()));
     server.start_on(0);
@@ -179,9 +206,13 @@ fn timestamp(number: u64) -> jiff::Timestamp {
 
 /// A chain and its key, issued on day 0.
 fn existing(serial: u8) -> (String, String) {
+    existing_for(HOST, serial)
+}
+
+fn existing_for(names: &str, serial: u8) -> (String, String) {
     let key = x509::new_key().unwrap();
     let request = x509::request(&key, &[HOST.into()].into()).unwrap();
-    (x509::tests::issue(&request, HOST, serial, Period { from_s: day(0), until_s: day(90) }), key)
+    (x509::tests::issue(&request, names, serial, Period { from_s: day(0), until_s: day(90) }), key)
 }
 
 fn claim(node: u8) -> CertificateClaim {
@@ -217,6 +248,7 @@ impl Server {
             directory: None,
             group: None,
             reload: None,
+            certbot: None,
         };
         change(&mut spec);
         let name: Name = "www".parse().unwrap();

@@ -172,15 +172,17 @@ pub(super) mod tests {
     /// A certificate in PEM for the key of `request`, with an empty signature.
     pub(in crate::features::certificates) fn issue(
         request: &[u8],
-        name: &str,
+        names: &str,
         serial: u8,
         lifetime: Period,
     ) -> String {
         let sequence = |parts: &[&[u8]]| encode(SEQUENCE, parts);
         let time = |s| GeneralizedTime::from_unix_duration(Duration::from_secs(s)).unwrap().to_der().unwrap();
         let authority = encode(OCTET_STRING, &[&sequence(&[&encode(KEY_IDENTIFIER, &[b"key"])])]);
-        let extensions =
-            sequence(&[&names_extension(&[name.into()].into()), &sequence(&[AUTHORITY_KEY, &authority])]);
+        let extensions = sequence(&[
+            &names_extension(&names.split(' ').map(String::from).collect()),
+            &sequence(&[AUTHORITY_KEY, &authority]),
+        ]);
         let model = children(children(GOOD).unwrap()[0]).unwrap();
         let key = children(children(request).unwrap()[0]).unwrap()[2];
         let validity = sequence(&[&time(lifetime.from_s), &time(lifetime.until_s)]);

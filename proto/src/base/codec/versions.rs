@@ -337,6 +337,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 19, to: "Cause", name: "HolderSuffices" },
     Added { version: 19, to: "Listing", name: "fidelity" },
     Added { version: 19, to: "Entry", name: "details" },
+    Added { version: 19, to: "CertificateSpec", name: "certbot" },
+    Added { version: 19, to: "Condition", name: "NewNames" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

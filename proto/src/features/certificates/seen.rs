@@ -32,6 +32,8 @@ pub enum Condition {
     Expired,
     /// The files are new, but the application's reload fails.
     NotLoaded,
+    /// certbot's certificate has names that the site lacks. The error lists them. Only a site with `certbot` gets this.
+    NewNames,
 }
 
 /// A certificate, with proof that the reporting node has its key. Peers keep it, to revoke it after an
@@ -66,6 +68,7 @@ impl Condition {
             Self::Expiring { .. } => "expiring",
             Self::Expired => "expired",
             Self::NotLoaded => "not-loaded",
+            Self::NewNames => "new-names",
         }
     }
 }
@@ -88,6 +91,10 @@ impl CertificateSeen {
             Condition::NotLoaded => {
                 format!("has a new certificate {name}, but cannot reload the application")
             }
+            Condition::NewNames => format!(
+                "has a certificate of certbot with names that the other servers cannot serve. \
+                 Add them to `names` in [certificate.{name}], and to the endpoint's `aliases`"
+            ),
         };
         Some(self.error.iter().fold(what, |what, error| format!("{what}: {error}")))
     }

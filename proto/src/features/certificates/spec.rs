@@ -1,5 +1,6 @@
 //! The TLS certificates that each server obtains for the site.
 
+use crate::codec::versions::is_default;
 use crate::id::Name;
 use crate::limits::{CERTIFICATE_NAMES_MAX, CERTIFICATES_MAX, TEXT_BYTES_MAX};
 use crate::site::Reload;
@@ -30,6 +31,9 @@ pub struct CertificateSpec {
     /// The Unix group that may read the key.
     pub group: Option<String>,
     pub reload: Option<Reload>,
+    /// The directory of certbot in whose place the web server sees these files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certbot: Option<String>,
 }
 
 /// Whether a certificate for `pattern` is valid for `host`. A wildcard stands for exactly one label.
@@ -98,6 +102,7 @@ impl CertificateSpec {
             ("dns.token_file", Some(&self.dns.token_file)),
             ("ca_root_file", self.ca_root_file.as_ref()),
             ("directory", self.directory.as_ref()),
+            ("certbot", self.certbot.as_ref()),
         ] {
             if path.is_some_and(|path| !path.starts_with('/') || !is_line(path)) {
                 report_error(key, "write an absolute path on the servers".into());
