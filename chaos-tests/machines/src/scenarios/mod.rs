@@ -259,6 +259,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::play(world, &cases::NOTES),
     ),
     on_trixie(
+        "certbot",
+        "certbot gives a protected site a new name",
+        cases::NOTES_IMAGES,
+        protect::certbot::play,
+    ),
+    on_trixie(
         "protect-replaced",
         "`stead protect --replace` gives the shop in Compose a new server",
         cases::COMPOSE_IMAGES,
@@ -276,6 +282,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     on_trixie("life-compose", "The same for WordPress in Compose", cases::COMPOSE_BLOG_IMAGES, |world| {
         protect::life::play(world, &protect::life::OF_COMPOSE)
     }),
+    on_trixie(
+        "life-proxy",
+        "The same for Miniflux in Compose, behind a shared Traefik",
+        cases::SHARED_PROXY_IMAGES,
+        |world| protect::life::play(world, &protect::life::OF_SHARED_PROXY),
+    ),
     on_trixie(
         "story",
         "A power cut, a reboot of all servers, a sync and a drill send at most six notifications",

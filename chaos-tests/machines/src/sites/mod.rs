@@ -183,6 +183,13 @@ pub(crate) const COMPOSE_FEEDS: Site = Site {
     ..COMPOSE_SHOP
 };
 
+/// The same, with Traefik in a project of its own.
+pub(crate) const BEHIND_SHARED_PROXY: Site = Site {
+    install: concat!(include_str!("compose.sh"), include_str!("compose_shared_proxy.sh")),
+    uploads: "/opt/feeds/uploads",
+    ..COMPOSE_FEEDS
+};
+
 impl Site {
     /// The same site on machines with other packages.
     pub(crate) const fn on(self, image: Image) -> Self {

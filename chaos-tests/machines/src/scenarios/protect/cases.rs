@@ -33,6 +33,10 @@ const PROGRAMS: Image = Image::with(
 )
 .and_from_conda("mysql-server=8.4 mysql-client=8.4 traefik");
 
+/// The few of them that the feeds need.
+const FEEDS_PROGRAMS: Image =
+    Image::with("feeds", "postgresql busybox-static miniflux").and_from_conda("traefik");
+
 /// Each container image has a name, packages and further paths.
 type Packed = (&'static str, &'static str, &'static str);
 const TOOLS: &str = "dash coreutils findutils grep sed mawk";
@@ -86,6 +90,17 @@ pub(crate) const COMPOSE_FEEDS: Case = Case {
         &sites::COMPOSE_FEEDS,
         &sites::COMPOSE_FEEDS.image,
         "/opt/feeds/compose.yaml /opt/feeds/server.yml",
+    )
+};
+
+pub(crate) const SHARED_PROXY_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::COMPOSE_FEEDS.image, FEEDS_PROGRAMS, SERVER];
+pub(crate) const SHARED_PROXY: Case = Case {
+    packed: (&FEEDS_PROGRAMS, COMPOSE_FEEDS.packed.1),
+    ..native(
+        &sites::BEHIND_SHARED_PROXY,
+        &sites::COMPOSE_FEEDS.image,
+        "/opt/feeds/compose.yaml /opt/proxy/compose.yaml",
     )
 };
 

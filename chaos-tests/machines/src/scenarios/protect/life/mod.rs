@@ -25,11 +25,14 @@ pub(crate) struct Life(&'static Case, &'static str);
 pub(crate) const OF_UNIT: Life = Life(&cases::SHOP_BEHIND_NGINX, include_str!("shop.sh"));
 pub(crate) const OF_PHP: Life = Life(&cases::BLOG, include_str!("blog.sh"));
 pub(crate) const OF_COMPOSE: Life = Life(&cases::COMPOSE_BLOG, include_str!("compose.sh"));
+pub(crate) const OF_SHARED_PROXY: Life = Life(&cases::SHARED_PROXY, include_str!("proxy.sh"));
 
 struct Day {
     scene: Scene,
     /// Defines all acts.
     script: String,
+    /// What a planned move costs visitors.
+    price: Duration,
     /// The goals that were missed.
     misses: Vec<String>,
 }
@@ -41,10 +44,12 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     scene.protect()?;
     scene.laptop.edit_site("home = \"web1\"", "home = \"web1\"\nhome_after = \"10s\"")?;
     scene.laptop.enter("stead apply site.toml --yes")?;
-    let mut day = Day { scene, script, misses: Vec::new() };
+    let price = measure_price(&mut scene)?;
+    let mut day = Day { scene, script, price, misses: Vec::new() };
     day.compare_with_twin(world)?;
     day.come_home(world)?;
     day.lose_the_others(world)?;
+    day.lose_the_holder(world)?;
     day.break_for_good(world)?;
     ensure!(day.misses.is_empty(), "missed:\n{}", day.misses.join("\n"));
     Ok(())
@@ -112,17 +117,19 @@ impl Day {
         laptop.enter("stead sync --yes")?;
         laptop.wait_for("stead status")?;
         laptop.wait_for("echo exit | ssh -tt web2 | grep 'is served by web1'")?;
+        let web2 = world.machine("web2")?.shell()?;
         if !case.packed.1.is_empty() {
-            let web2 = world.machine("web2")?.shell()?;
             web2.run("docker system prune --all --force")?;
             until("the standby has its containers again", PATIENCE_SECONDS, || {
                 web2.run("journalctl --unit stead --grep 'made the missing containers again'")
             })?;
             laptop.wait_for("stead status")?;
         }
+        web2.run("touch /run/slow; rm -f /run/crond.reboot")?;
         world.machine("web1")?.reboot()?;
         laptop.wait_for("stead incidents --json | grep 'its home web1 is well again'")?;
         ensure!(visitor.wait_until_served()? == "web1");
+        web2.run("test -e /run/finished").context("the return has ended a cron job")?;
         visitor.report("during a reboot and the way home");
         laptop.wait_for("stead status").map(drop)
     }
@@ -143,34 +150,66 @@ impl Day {
         laptop.wait_for("stead status").map(drop)
     }
 
+    fn lose_the_holder(&mut self, world: &mut World) -> anyhow::Result<()> {
+        self.expect_move("a loss of power", "web2", || world.machine("web1")?.lose_power())?;
+        world.machine("web1")?.boot()?;
+        let Scene { laptop, visitor, .. } = &mut self.scene;
+        laptop.wait_for("ssh web1 'rm -rf /var/lib/stead/files/*/lost'; stead status")?;
+        laptop.wait_for_status(HOLDER, "web1")?;
+        visitor.wait_until_served()?;
+        laptop.wait_for("stead status").map(drop)
+    }
+
     fn break_for_good(&mut self, world: &mut World) -> anyhow::Result<()> {
         let [web1, web2] = [world.machine("web1")?.shell()?, world.machine("web2")?.shell()?];
         expect_cron_job(&web1, &web2)?;
-        self.expect_move(&web1, "break_database", "web2")?;
+        self.break_on(&web1, "break_database", "web2")?;
         expect_cron_job(&web2, &web1)?;
         // The edit keeps the site from going home, and the restart makes web1 forget that its application has failed.
         self.scene.laptop.edit_site("home_after = \"10s\"", "")?;
         self.scene.laptop.enter("stead apply site.toml --yes --allow-failing-checks")?;
         web1.run(&format!("{}\nrepair_database; systemctl restart stead", self.script))?;
         self.scene.laptop.wait_for_status("/databases/0/state", "protected")?;
-        self.expect_move(&web2, "break_app", "web1")?;
+        self.break_on(&web2, "break_app", "web1")?;
         self.scene.laptop.try_to_enter("stead incidents")?;
         self.scene.visitor.check_writes(self.scene.case.site, &web1)
     }
 
     /// Nobody is logged in for this.
-    fn expect_move(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
+    fn break_on(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
+        let script = format!("{}\n{fault}", self.script);
+        self.expect_move(fault, next, || holder.run(&script).map(drop))
+    }
+
+    fn expect_move(
+        &mut self,
+        fault: &str,
+        next: &str,
+        cause: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let visitor = &mut self.scene.visitor;
         visitor.wait_until_served()?;
         visitor.take_longest_wait();
-        holder.run(&format!("{}\n{fault}", self.script))?;
+        cause()?;
         until("the site has moved", PATIENCE_SECONDS, || {
             ensure!(visitor.wait_until_served()? == next);
             Ok(())
         })?;
-        visitor.report(&format!("after {fault}"));
+        let waited = visitor.take_longest_wait();
+        let line = format!("{fault}: visitors waited {waited:.1?}, and {:.1?} in a planned move", self.price);
+        println!("{line}");
+        self.misses.extend((waited > 2 * self.price).then_some(line));
         Ok(())
     }
+}
+
+fn measure_price(Scene { laptop, visitor, .. }: &mut Scene) -> anyhow::Result<Duration> {
+    laptop.wait_for("stead status")?;
+    visitor.wait_until_served()?;
+    visitor.take_longest_wait();
+    laptop.enter("stead drill www")?;
+    visitor.wait_until_served()?;
+    Ok(visitor.take_longest_wait())
 }
 
 fn expect_cron_job(holder: &Shell, standby: &Shell) -> anyhow::Result<()> {
