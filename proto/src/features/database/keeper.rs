@@ -20,6 +20,8 @@ use serde::{Deserialize, Serialize};
 const VOTERS_MIN: usize = 3;
 /// The pause after a failed action, and between promotions of a primary that keeps crashing.
 const RETRY: [Span; 2] = [Span::from_ms(500), Span::from_ms(60_000)];
+/// Without the relay, visitors wait out that pause. So restarts that are further apart count as the operator's, and do not prolong it.
+const CRASHES_WITHIN: Span = Span::from_ms(5_000);
 /// A server that is hung for this long is stopped, and started again.
 const HUNG_MAX: Span = Span::from_ms(30_000);
 /// A package manager that takes longer has hung, or waits for an answer.
@@ -210,6 +212,9 @@ impl Keeper {
         if is_chosen || !self.rules.has(Rule::D4Entry) {
             if turn.act(Action::Promote(Marker::of(record))) {
                 self.offered_in = None;
+                if turn.must_stay() {
+                    self.promotions.forget_after(facts.now, CRASHES_WITHIN);
+                }
                 self.promotions.extend(facts.now, RETRY);
             }
             return;

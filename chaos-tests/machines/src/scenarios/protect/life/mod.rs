@@ -114,7 +114,7 @@ impl Day {
         let Scene { laptop, visitor, case, .. } = &mut self.scene;
         laptop.try_to_enter("stead status")?;
         laptop.try_to_enter("stead accept web1")?;
-        laptop.enter("stead sync --yes")?;
+        laptop.wait_for("stead sync --yes")?;
         laptop.wait_for("stead status")?;
         laptop.wait_for("echo exit | ssh -tt web2 | grep 'is served by web1'")?;
         let web2 = world.machine("web2")?.shell()?;
