@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use rustix::process::Pid;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::process::Command;
 
+use super::docker;
 use crate::base::disk::read_json;
-use crate::base::program;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// The exit codes after SIGTERM and SIGKILL, and that of a program which handles the first.
 const CODES_OF_STOP: [i64; 3] = [143, 137, 0];
 
@@ -21,6 +18,7 @@ const CODES_OF_STOP: [i64; 3] = [143, 137, 0];
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Inspected {
+    pub(crate) id: String,
     state: State,
     config: Config,
     hostname_path: PathBuf,
@@ -32,6 +30,8 @@ pub(crate) struct Inspected {
 #[serde(rename_all = "PascalCase")]
 struct State {
     status: String,
+    running: bool,
+    started_at: String,
     pid: i32,
     exit_code: i64,
     health: Option<Value>,
@@ -45,10 +45,25 @@ struct Config {
 
 impl Inspected {
     pub(crate) async fn of(name: &str) -> io::Result<Self> {
-        let words = ["container", "inspect", "--format={{json .}}", name];
-        Ok(serde_json::from_str(
-            &program::output_of(Command::new("docker").args(words), ANSWER_WITHIN).await?,
-        )?)
+        Ok(serde_json::from_str(&docker::inspect(name).await?)?)
+    }
+
+    /// `None` if there is no such container.
+    pub(crate) async fn find(name: &str) -> io::Result<Option<Self>> {
+        match Self::of(name).await {
+            Err(error) if error.to_string().contains("No such") => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// When it was started, if it runs or Docker is about to restart it.
+    pub(crate) fn running_since(&self) -> Option<&str> {
+        self.state.running.then_some(&self.state.started_at)
+    }
+
+    pub(crate) fn restart_policy(&self) -> &str {
+        let name = self.host_config.pointer("/RestartPolicy/Name").and_then(Value::as_str);
+        name.filter(|name| !name.is_empty()).unwrap_or("no")
     }
 
     /// `None` unless it runs.
@@ -80,6 +95,13 @@ impl Inspected {
         self.label("project") == other.label("project") && self.label("depends_on").split(',').any(is_unmet)
     }
 
+    /// The files from which Compose has made it.
+    pub(crate) fn compose_files(&self) -> Vec<PathBuf> {
+        let variables = format!("{}/.env", self.label("project.working_dir"));
+        let named = self.label("project.config_files").split(',').filter(|path| path.starts_with('/'));
+        named.chain([&*variables]).map(PathBuf::from).collect()
+    }
+
     fn label(&self, key: &str) -> &str {
         let labels = self.config.labels.as_ref();
         labels.and_then(|all| all.get(&format!("com.docker.compose.{key}"))).map_or("", String::as_str)
@@ -96,9 +118,9 @@ mod tests {
         let container = |service: &str, depends_on: &str, pid: i32, health: &str| -> Inspected {
             let labels =
                 json!({ "com.docker.compose.service": service, "com.docker.compose.depends_on": depends_on });
-            let state = json!({ "Status": "", "Pid": pid, "ExitCode": 0, "Health": { "Status": health } });
+            let state = json!({ "Status": "", "Running": pid > 0, "StartedAt": "", "Pid": pid, "ExitCode": 0, "Health": { "Status": health } });
             serde_json::from_value(
-                json!({ "State": state, "Config": { "Labels": labels }, "HostnamePath": "" }),
+                json!({ "Id": "", "State": state, "Config": { "Labels": labels }, "HostnamePath": "" }),
             )
             .unwrap()
         };

@@ -1,6 +1,7 @@
 //! What several features read of this server: its file system, its logins, its containers, and the answer to `stead inspect`.
 
 pub(crate) mod containers;
+pub(crate) mod docker;
 pub(crate) mod inspection;
 pub(crate) mod logins;
 pub(crate) mod root;

@@ -16,6 +16,7 @@ use tokio::process::Command;
 
 use super::error::Error;
 use super::program::print;
+use crate::host::containers;
 
 /// Those that the callers of [`Container::command`] may set. The others among them are removed.
 const VARIABLES: &str = "DATA SIDE TEXT ROLE KEEP PGHOST PGPORT PGDATABASE PGAPPNAME PGOPTIONS PGUSER LC_ALL \
@@ -157,9 +158,8 @@ impl Container {
 
     /// `None` if the container does not run.
     pub(super) async fn first_process(&self) -> Result<Option<Pid>, Error> {
-        let arguments = ["container", "inspect", "--format={{.State.Pid}}", &self.name];
-        let number: i32 = serde_json::from_str(&print(Command::new("docker").args(arguments)).await?)?;
-        Ok(Pid::from_raw(number.max(0)))
+        let inspected = containers::Inspected::of(&self.name).await;
+        Ok(inspected.map_err(|error| Error::Refused(error.to_string()))?.first_process())
     }
 
     /// Runs a subcommand of `docker` for this container.

@@ -10,9 +10,11 @@ use stead_proto::features::jobs::spec::JobTarget;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use super::control::{inspect, run};
+use super::control::run;
 use super::stop_timeouts;
 use crate::base::program;
+use crate::host::containers::Inspected;
+use crate::host::docker;
 
 pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
 const GRACE: Duration = Duration::from_millis(KILL_AFTER.as_ms());
@@ -125,8 +127,8 @@ impl Programs {
         if !units.is_empty() && are_running(&units).await? {
             return Ok(true);
         }
-        for state in join_all(self.containers.iter().map(|name| inspect(name, "{{.State.Running}}"))).await {
-            if state?.is_some_and(|state| state.trim() == "true") {
+        for found in join_all(self.containers.iter().map(|name| Inspected::find(name))).await {
+            if found?.is_some_and(|container| container.running_since().is_some()) {
                 return Ok(true);
             }
         }
@@ -136,7 +138,7 @@ impl Programs {
     /// Starts what does not run. A job that fails is tried again next time, and its health check tells of that.
     pub(super) async fn start(&self) {
         let units = self.units.iter().map(|unit| run("systemctl", ["start", "--no-block", "--", unit]));
-        let containers = self.containers.iter().map(|name| run("docker", ["start", name]));
+        let containers = self.containers.iter().map(|name| docker::start(name));
         tokio::join!(join_all(units), join_all(containers));
     }
 
@@ -281,17 +283,14 @@ fn is_any_running(shown: &str) -> bool {
 }
 
 async fn look_at_container(name: &str, ids: &mut Vec<String>) -> io::Result<Found> {
-    let format = "{{.Id}} {{.State.Running}} {{.State.StartedAt}} {{.HostConfig.RestartPolicy.Name}}";
-    let Some(shown) = inspect(name, format).await? else {
+    let Some(container) = Inspected::find(name).await? else {
         let problem = format!("there is no container {name}. Make it with `docker compose create`");
         return Ok(Found { is_running: false, run: None, problem: Some(problem) });
     };
-    let mut words = shown.split_whitespace();
-    ids.extend(words.next().map(String::from));
-    let (is_running, started_at, policy) =
-        (words.next() != Some("false"), words.next(), words.next().unwrap_or("no"));
-    let problem = (policy != "no").then(|| {
+    ids.push(container.id.clone());
+    let run = container.running_since().map(String::from);
+    let problem = (container.restart_policy() != "no").then(|| {
         format!("Docker would start {name} after a reboot. Set `restart: \"no\"`, and run `docker update --restart=no {name}`")
     });
-    Ok(Found { is_running, run: started_at.filter(|_| is_running).map(String::from), problem })
+    Ok(Found { is_running: run.is_some(), run, problem })
 }

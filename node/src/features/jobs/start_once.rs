@@ -11,7 +11,7 @@ use super::control::run;
 use super::programs::Programs;
 use crate::base::clock;
 use crate::host::containers::Inspected;
-use crate::host::{Root, work};
+use crate::host::{Root, docker, work};
 
 const LOOK_AT_UNITS_EVERY: Duration = Duration::from_secs(3);
 /// Docker is asked only about containers that do not run, and the longer none has changed, the rarer.
@@ -108,7 +108,7 @@ impl StartOnce {
                 wanted.push(name);
             }
         }
-        join_all(wanted.into_iter().map(|name| run("docker", ["start", name]))).await;
+        join_all(wanted.into_iter().map(|name| docker::start(name))).await;
     }
 
     fn is_alive(&self, container: &str) -> bool {

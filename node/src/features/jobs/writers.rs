@@ -9,9 +9,10 @@ use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use tokio::time::{sleep, timeout};
 
-use super::control::{inspect, run};
+use super::control::run;
 use super::place::{self, Place};
 use super::{execs, pause};
+use crate::host::containers::Inspected;
 
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -86,13 +87,16 @@ impl Writers {
 
 /// The files from which systemd or Compose makes a job.
 pub(crate) async fn definition_files(target: &JobTarget) -> io::Result<Vec<PathBuf>> {
-    const OF_COMPOSE: &str = r#"{{index .Config.Labels "com.docker.compose.project.config_files"}},{{index .Config.Labels "com.docker.compose.project.working_dir"}}/.env"#;
-    let shown = match target {
+    Ok(match target {
         JobTarget::Unit(unit) => {
-            run("systemctl", ["show", "--value", "--property=FragmentPath,DropInPaths", "--", unit]).await?
+            let shown =
+                run("systemctl", ["show", "--value", "--property=FragmentPath,DropInPaths", "--", unit])
+                    .await?;
+            shown.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect()
         }
-        JobTarget::Container(name) => inspect(name, OF_COMPOSE).await?.unwrap_or_default(),
-        JobTarget::Check => String::new(),
-    };
-    Ok(shown.split([',', ' ', '\n']).filter(|word| word.starts_with('/')).map(PathBuf::from).collect())
+        JobTarget::Container(name) => {
+            Inspected::find(name).await?.as_ref().map(Inspected::compose_files).unwrap_or_default()
+        }
+        JobTarget::Check => Vec::new(),
+    })
 }

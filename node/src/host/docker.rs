@@ -1,0 +1,96 @@
+//! Asks Docker about a container, or has it start one. Visitors may be waiting, so this uses Docker's socket where there is one:
+//! the program `docker` needs longer to start than the answer takes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::process::Command;
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+
+use crate::base::program;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const HEADERS_MAX: usize = 32;
+
+/// Returns JSON. An error has "No such" if there is no such container.
+pub(super) async fn inspect(container: &str) -> io::Result<String> {
+    match socket_for(container).await {
+        Some(socket) => request(socket, &format!("GET /containers/{container}/json")).await,
+        None => run(&["container", "inspect", "--format={{json .}}", container]).await,
+    }
+}
+
+pub(crate) async fn start(container: &str) -> io::Result<()> {
+    match socket_for(container).await {
+        Some(socket) => request(socket, &format!("POST /containers/{container}/start")).await.map(drop),
+        None => run(&["start", container]).await.map(drop),
+    }
+}
+
+/// The one that `docker` uses. `None` if that is no Unix socket, or if the name would need quoting.
+async fn socket_for(container: &str) -> Option<&'static Path> {
+    static SOCKET: OnceCell<Option<PathBuf>> = OnceCell::const_new();
+    let find = async || {
+        let host = run(&["context", "inspect", "--format={{.Endpoints.docker.Host}}"]).await.ok()?;
+        host.trim().strip_prefix("unix://").map(PathBuf::from)
+    };
+    let is_plain = container.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    SOCKET.get_or_init(find).await.as_deref().filter(|_| is_plain)
+}
+
+async fn run(words: &[&str]) -> io::Result<String> {
+    program::output_of(Command::new("docker").args(words), ANSWER_WITHIN).await
+}
+
+/// With HTTP/1.0, the body comes in one piece, and ends with the connection.
+async fn request(socket: &Path, method_and_path: &str) -> io::Result<String> {
+    let mut answer = Vec::new();
+    let exchange = async {
+        let mut stream = UnixStream::connect(socket).await?;
+        let head = format!("{method_and_path} HTTP/1.0\r\nHost: docker\r\nContent-Length: 0\r\n\r\n");
+        stream.write_all(head.as_bytes()).await?;
+        stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await
+    };
+    let result = timeout(ANSWER_WITHIN, exchange).await.unwrap_or_else(|late| Err(late.into()));
+    result.map_err(|error| {
+        io::Error::other(format!("Docker does not answer at {}: {error}", socket.display()))
+    })?;
+    body_of(&answer)
+}
+
+fn body_of(answer: &[u8]) -> io::Result<String> {
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut response = httparse::Response::new(&mut headers);
+    let Ok(httparse::Status::Complete(length)) = response.parse(answer) else {
+        return Err(io::Error::other("Docker's answer is incomplete"));
+    };
+    let body = String::from_utf8_lossy(answer.get(length..).unwrap_or_default());
+    // 304 says that the container runs already.
+    if matches!(response.code, Some(200..300 | 304)) {
+        return Ok(body.into());
+    }
+    let error: Value = serde_json::from_str(&body).unwrap_or_default();
+    let message = error.get("message").and_then(Value::as_str).unwrap_or(body.trim());
+    Err(io::Error::other(format!("Docker says: {message}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_answer_of_success_has_a_body() {
+        let read = |answer: &str| body_of(answer.as_bytes()).map_err(|error| error.to_string());
+        assert_eq!(read("HTTP/1.0 200 OK\r\nServer: Docker\r\n\r\n{}"), Ok("{}".into()));
+        assert_eq!(read("HTTP/1.0 304 Not Modified\r\n\r\n"), Ok(String::new()));
+        let missing = read("HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"No such container: db\"}\n");
+        assert_eq!(missing, Err("Docker says: No such container: db".into()));
+        assert!(read("HTTP/1.0 200 OK\r\n").is_err() && read("").is_err());
+    }
+}
