@@ -23,6 +23,7 @@ use super::error::Error;
 use super::inputs::Inputs;
 use super::password::Password;
 use super::peers::Peers;
+use super::start_hook::StartHook;
 use super::stops::Stops;
 use crate::base::clock;
 use crate::features::Context;
@@ -33,6 +34,8 @@ use crate::log_events;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The same after an action, and while writers wait for the next step.
 const LOOK_SOON: Duration = Duration::from_millis(2);
+/// The same while visitors wait for a restart.
+const LOOK_OFTEN: Duration = Duration::from_millis(40);
 /// How often a missing installation is looked for.
 const FIND_EVERY: Duration = Duration::from_secs(2);
 const TIDY_EVERY: Duration = Duration::from_secs(60);
@@ -115,6 +118,7 @@ impl Keeping {
     async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
         let mut keeper = Keeper::new(crate::base::random::number(), self.confirmed.last, Rules::SOUND);
         let (mut is_primary, mut restricted, mut stops) = (false, None, Stops::default());
+        let hook = self.install_hook(spec).await;
         loop {
             let mut local = installed.observe().await;
             local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
@@ -131,7 +135,11 @@ impl Keeping {
             block_in_place(|| self.confirmed.store(keeper.confirmed()));
             self.publish(seen.clone(), target).await;
             let action = stops.filter(spec, is_primary, seen.stage, action).await;
-            let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
+            if let Some(hook) = &hook {
+                hook.follow(is_primary, seen.stage, action.as_ref());
+            }
+            let usual_pause = if stops.is_restarting(seen.stage) { LOOK_OFTEN } else { LOOK_EVERY };
+            let pause = if is_urgent || action.is_some() { LOOK_SOON } else { usual_pause };
             if !matches!(seen.stage, Stage::Primary | Stage::Following) {
                 // A rewind or a new copy drops it.
                 self.log_kept = None;
@@ -157,6 +165,10 @@ impl Keeping {
                 Ok(()) = self.shared.activity.changed() => {}
             }
         }
+        if let Some(hook) = hook {
+            // Without its marker, it does nothing.
+            let _ = hook.remove().await;
+        }
         if self.spec().is_none() {
             self.keep_log(&mut installed, None).await;
         }
@@ -170,6 +182,17 @@ impl Keeping {
                 "cannot undo stead's settings, so commits may hang: see \"Remove a database\" in docs/databases.md"
             );
         }
+    }
+
+    async fn install_hook(&self, spec: &DatabaseSpec) -> Option<StartHook> {
+        let hook = StartHook::of(&self.context.run_dir, &self.name, spec)?;
+        if let Err(error) = hook.install().await {
+            tracing::warn!(
+                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
+                "cannot make a restart of the database wait until it is writable"
+            );
+        }
+        Some(hook)
     }
 
     /// Lets go of the log and the previous data that are no longer needed.

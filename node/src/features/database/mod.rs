@@ -24,6 +24,7 @@ mod program;
 pub mod relay;
 mod session;
 pub(crate) mod shutdown;
+mod start_hook;
 mod startup;
 mod stops;
 

@@ -11,17 +11,25 @@ use crate::host::{Root, work};
 
 /// The pause between two commands of a script.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The same if nobody was seen at work. A crash must be mended before the site would move.
+const UNATTENDED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A login may have been forgotten.
 const STOP_MAX: Duration = Duration::from_secs(600);
-const ASK_EVERY: Duration = Duration::from_millis(500);
+/// A longer stop is no restart.
+const RESTART_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Stops {
-    /// When it last served, and when somebody was last at work. `None` after the keeper itself has stopped it.
+    /// When it last served, and until when it is left stopped. `None` after the keeper itself has stopped it.
     seen: Option<(Instant, Instant)>,
 }
 
 impl Stops {
+    /// Whether visitors probably wait for the primary to come back.
+    pub(super) fn is_restarting(&self, stage: Stage) -> bool {
+        stage != Stage::Primary && self.seen.is_some_and(|(served_at, _)| served_at.elapsed() < RESTART_MAX)
+    }
+
     /// Returns the keeper's action, unless that is a start which must wait.
     pub(super) async fn filter(
         &mut self,
@@ -33,24 +41,22 @@ impl Stops {
         if !spec.is_direct || !is_primary || matches!(action, Some(Action::Stop | Action::Kill)) {
             self.seen = None;
         } else if stage == Stage::Primary {
-            self.seen = Some((Instant::now(), Instant::now()));
+            self.seen = Some((Instant::now(), Instant::now() + UNATTENDED_PAUSE_MAX));
         }
-        let (Some(Action::Start), Some((served_at, worked_at))) = (&action, &mut self.seen) else {
+        let (Some(Action::Start), Some((served_at, left_until))) = (&action, &mut self.seen) else {
             return action;
         };
         if work::under_way(&Root::of_this_server()).is_some() {
-            *worked_at = Instant::now();
+            *left_until = Instant::now() + PAUSE_MAX;
         }
-        if served_at.elapsed() >= STOP_MAX || worked_at.elapsed() >= PAUSE_MAX {
+        if served_at.elapsed() >= STOP_MAX || Instant::now() >= *left_until {
             return action;
         }
         if let Installation::Container(name) | Installation::Bridged(Bridged { container: name, .. }) =
             &spec.installation
+            && Inspected::of(name).await.is_ok_and(|container| container.has_failed())
         {
-            if Inspected::of(name).await.is_ok_and(|container| container.has_failed()) {
-                return action;
-            }
-            tokio::time::sleep(ASK_EVERY).await;
+            return action;
         }
         None
     }

@@ -5,8 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use stead_proto::features::database::{Action, Awaited, Marker};
+use stead_proto::features::database::relay::role_of;
+use stead_proto::features::database::{Action, Awaited, Data, Marker, Record};
 use tokio::process::Command;
+use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Postgres, scripts, sql};
@@ -24,7 +26,7 @@ impl Postgres {
         inputs: &Inputs,
     ) -> Result<(), Error> {
         match action {
-            Action::Start => self.start().await,
+            Action::Start => self.start(&inputs.record).await,
             Action::Stop => {
                 self.drain().await;
                 self.stop().await
@@ -78,9 +80,17 @@ impl Postgres {
         Ok(())
     }
 
-    async fn start(&mut self) -> Result<(), Error> {
+    async fn start(&mut self, record: &Record) -> Result<(), Error> {
         self.session = None;
-        self.run(scripts::START_READ_ONLY, "").await?;
+        // The script takes over a second beside a stopped container. A primary that has marked its data needs neither it nor its lock.
+        let marker = Some(Marker { epoch: record.epoch, primary: record.primary });
+        let is_marked = matches!(
+            block_in_place(|| self.directory.inspect())?,
+            Data::Present { starts_read_only: true, marker: found, .. } if found == marker
+        );
+        if !is_marked || role_of(record.primary) != self.role {
+            self.run(scripts::START_READ_ONLY, "").await?;
+        }
         // Somebody else may have started it since the keeper has looked.
         if self.is_starting().await? {
             return Ok(());
@@ -143,15 +153,27 @@ impl Postgres {
         self.reload("primary_conninfo", &self.conninfo.clone()).await
     }
 
-    async fn mark(&self, marker: Marker) -> Result<(), Error> {
-        self.run(scripts::MARK, &self.directory.marker_text(marker)).await
+    /// Visitors may be waiting, and the session's `psql` runs a script sooner than Docker would. If that fails, a second try tells why.
+    async fn mark(&mut self, marker: Marker) -> Result<(), Error> {
+        let text = self.directory.marker_text(marker);
+        if self.directory.container.is_some() && self.session.is_some() {
+            let commands = scripts::for_psql(scripts::MARK, &self.directory.inner_paths(), &text);
+            if self.query(&commands, QUICK).await.is_ok_and(|answer| answer == scripts::DONE) {
+                return Ok(());
+            }
+        }
+        self.run(scripts::MARK, &text).await
     }
 
     /// The setting may be the one that was copied from the old primary.
     async fn promote(&mut self, marker: Marker) -> Result<(), Error> {
+        // After a restart of the primary, no log is left whose replay a session could hold up.
+        let earlier = self.directory.marker().filter(|before| before.epoch < marker.epoch);
+        let is_restart = earlier.is_some_and(|before| before.primary == marker.primary);
+        let end_sessions = if is_restart { "" } else { sql::END_SESSIONS };
         self.mark(marker).await?;
         self.set_names("").await?;
-        self.query(&format!("{}; select pg_promote(false)", sql::END_SESSIONS), QUICK).await?;
+        self.query(&format!("{end_sessions}; select pg_promote(false)"), QUICK).await?;
         self.until_true("select not pg_is_in_recovery()", SLOW).await
     }
 

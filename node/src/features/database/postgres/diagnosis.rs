@@ -45,7 +45,12 @@ impl Postgres {
                 Err(Error::Timeout)
             }
             Some(age) if !self.login.running.is_empty() || age < LOG_IN_EVERY => Ok(()),
-            Some(_) | None => {
+            // The agent's own session has just logged in.
+            None => {
+                self.login = Login { begun: Some((postmaster.pid, Instant::now())), running: JoinSet::new() };
+                Ok(())
+            }
+            Some(_) => {
                 let mut session = Session::open(self.psql(postmaster))?;
                 self.login = Login { begun: Some((postmaster.pid, Instant::now())), running: JoinSet::new() };
                 self.login.running.spawn(async move {

@@ -150,7 +150,7 @@ impl Directory {
     }
 
     /// The epochs of another mesh mean nothing here.
-    fn marker(&self) -> Option<Marker> {
+    pub(super) fn marker(&self) -> Option<Marker> {
         let text = read_text(&self.data.join("stead.epoch"))?;
         let (epoch, primary) = text.strip_prefix(&self.cluster.to_string())?.trim().split_once(' ')?;
         Some(Marker { epoch: epoch.parse().ok()?, primary: NodeId(primary.parse().ok()?) })

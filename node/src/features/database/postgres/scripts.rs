@@ -8,6 +8,11 @@
 //! They use only what BusyBox has too, for Alpine's images; `PRINT_LOG` needs GNU's tar. `sync` gets `-d`, because that of uutils
 //! would otherwise flush every file system.
 
+use std::path::PathBuf;
+
+/// What [`for_psql`] prints if its script has succeeded.
+pub(super) const DONE: &str = "done";
+
 /// Takes the lock, and runs the script in `$0`.
 pub(super) const LOCKED: &str = r#"
 umask 077
@@ -132,3 +137,14 @@ echo "$TEXT"
 cd "$DATA"
 tar --create --warning=no-file-changed -- "$@" || [ $? = 1 ]
 ls "$1" > /dev/null"#;
+
+/// The commands with which `psql` runs a script. It must not read its input.
+pub(super) fn for_psql(script: &str, [data, side]: &[PathBuf; 2], text: &str) -> String {
+    let (data, side) = (data.to_string_lossy(), side.to_string_lossy());
+    let variables =
+        [("LOCKED", LOCKED), ("SCRIPT", script), ("DATA", &data), ("SIDE", &side), ("TEXT", text)];
+    let set = |(name, value): (&str, &str)| {
+        format!("\\setenv {name} '{}'\n", value.replace('\\', r"\\").replace('\'', "''").replace('\n', r"\n"))
+    };
+    variables.map(set).concat() + &format!("\\! sh -ec \"$LOCKED\" \"$SCRIPT\" < /dev/null && echo {DONE}\n")
+}
