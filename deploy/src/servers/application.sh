@@ -198,7 +198,13 @@ for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
             uses "$unit" "$path"
         done
         ;;
-    php*-fpm.service) uses "$unit" /etc/php ;;
+    php*-fpm.service)
+        uses "$unit" /etc/php
+        version=${unit#php}
+        for path in $(grep -Ehrs --include '*.conf' '^listen *= */' "/etc/php/${version%-fpm.service}/fpm/pool.d" | sed -E 's,^[^/]*([^[:space:];]*).*,\1,'); do
+            [ ! -S "$path" ] || say socket "$unit" "$path"
+        done
+        ;;
     *) [ "$is_own" = 1 ] || continue ;;
     esac
     for path in $(systemctl show --property WorkingDirectory,EnvironmentFiles -- "$started" | sed -En 's,^[A-Za-z]*=[-!]?(/[^ ]*).*,\1,p'; echo "$command" | tr ' ' '\n' | grep '^/'); do

@@ -7,13 +7,13 @@ use std::path::Path;
 
 use super::Root;
 
-const TOOLS: [&str; 4] = ["apt", "apt-get", "dpkg", "docker-compose"];
+const TOOLS: [&str; 6] = ["apt", "apt-get", "dpkg", "needrestart", "docker-compose", "certbot"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
     /// Somebody is logged in by SSH.
     Login,
-    /// A package manager or Compose runs.
+    /// A package manager, Compose or certbot runs. The last may stop the web server, to use its port.
     Tool,
 }
 

@@ -18,6 +18,7 @@ mod sqlite;
 mod standby;
 mod stock_kernel;
 mod tunnel;
+mod user_units;
 
 use crate::image::{Debian, Image, SERVER};
 use crate::laptop;
@@ -307,6 +308,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "Four kinds of job never overlap, through 50 moves and faults",
         &[laptop::IMAGE, jobs::SITE.image, SERVER],
         jobs::play,
+    ),
+    on_trixie(
+        "user-units",
+        "The services and timers of `systemctl --user` run only on the holder",
+        &[laptop::IMAGE, user_units::SITE.image, SERVER],
+        user_units::play,
     ),
     on_trixie(
         "sqlite-moves",

@@ -5,7 +5,7 @@ use super::survey::{Survey, Unit};
 use super::{cron, redis};
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
-use stead_proto::site::values::is_within;
+use stead_proto::site::values::{is_plain_path, is_within};
 
 const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
 /// Beginnings of the names of units that every server has for itself.
@@ -29,7 +29,11 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
         add_unit(plan, survey, unit, caches);
     }
     for (name, user) in &survey.other_units {
-        let why = "stead cannot move a unit of `systemctl --user`, or a socket with Accept=yes. Make it a service in /etc/systemd/system";
+        let why = if user == "systemd" {
+            "stead cannot move a socket with Accept=yes. Make it a service in /etc/systemd/system"
+        } else {
+            "it is a unit of `systemctl --user`. Set it up on the standby, and make it a job: see docs/jobs.md"
+        };
         plan.leave(name, user, why);
     }
     for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
@@ -113,7 +117,10 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
         }
         _ if WEB_SERVERS.contains(&name) => plan.web_server = Some(name.into()),
         // It does nothing without a visitor.
-        _ if is_php(name) => {}
+        _ if is_php(name) => {
+            let socket = survey.sockets.get(name).filter(|path| is_plain_path(path));
+            plan.php.extend(socket.map(|path| (name.into(), path.clone())));
+        }
         // The service of a timer runs when that says so.
         _ if survey.units.iter().any(|other| other.name != name && other.started == name) => {}
         _ if name.ends_with(".socket") => {

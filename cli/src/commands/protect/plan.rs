@@ -26,6 +26,8 @@ pub(super) struct Plan {
     pub(super) jobs: Vec<Job>,
     /// The unit of the web server, if that is in no container. It runs on both servers.
     pub(super) web_server: Option<String>,
+    /// The units of PHP, each with its socket. They run on both servers too.
+    pub(super) php: Vec<(String, String)>,
     /// Without the paths of [`Fate::Release`].
     pub(super) release: ReleaseSpec,
     /// Those of 80 and 443 that are served.

@@ -136,6 +136,15 @@ impl Text {
             self.section("The web server runs on both servers.", &format!("service.{name}"), &keys);
             needed.push(name);
         }
+        for (unit, socket) in &plan.php {
+            let name = self.name("service", "php");
+            let keys = [
+                ("check", format!("{{ unix = {} }}", quoted(socket))),
+                ("restart", format!("{{ unit = {} }}", quoted(unit))),
+            ];
+            self.section("PHP runs on both servers.", &format!("service.{name}"), &keys);
+            needed.push(name);
+        }
         let mut comment =
             "These run only on the server that serves the site, so nothing is done twice: see docs/jobs.md.";
         for job in &plan.jobs {
@@ -150,17 +159,17 @@ impl Text {
             self.jobs.push((job.target.clone(), name));
         }
         if plan.front().is_some() {
-            needed.extend(self.front_pages(url, choices));
+            needed.extend(self.front_pages(url, plan, choices));
         }
         needed
     }
 
     /// A proxy answers 404 for an application that does not run. Returns the names of the services.
-    fn front_pages(&mut self, url: &str, choices: &Choices) -> Vec<String> {
+    fn front_pages(&mut self, url: &str, plan: &Plan, choices: &Choices) -> Vec<String> {
         let (mut names, mut comment) =
             (Vec::new(), "On that server, the front page of each name must work as it does today.");
         let known = choices.domains.iter().filter_map(|domain| choices.statuses.get_key_value(domain));
-        let room = SERVICES_MAX.saturating_sub(self.jobs.len() + 1);
+        let room = SERVICES_MAX.saturating_sub(self.jobs.len() + plan.php.len() + 1);
         for (domain, status) in known.filter(|(_, status)| (200..404).contains(*status)).take(room) {
             let check = format!(
                 "{{ http = \"{url}\", host = {}, expect = [200, {}] }}",

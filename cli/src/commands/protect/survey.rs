@@ -39,6 +39,8 @@ pub(super) struct Survey {
     pub(super) units: Vec<Unit>,
     /// Units, each with a path that it names.
     pub(super) uses: Vec<(String, String)>,
+    /// By unit: one of the Unix sockets on which PHP listens.
+    pub(super) sockets: BTreeMap<String, String>,
     /// Packages, each with a path of its settings.
     pub(super) settings: Vec<(String, String)>,
     /// Directories that look like a site or its data.
@@ -168,6 +170,7 @@ impl Survey {
                 self.units.push(Unit { name, is_own: is_own == "1", started, command });
             }
             ["uses", unit, path] => self.uses.push((unit.into(), path.into())),
+            ["socket", unit, path] => _ = self.sockets.insert(unit.into(), path.into()),
             ["settings", package, path] => self.settings.push((package.into(), path.into())),
             ["found", path] => self.found.push(path.into()),
             ["sessions", path] => self.sessions = Some(path.into()),

@@ -3,6 +3,7 @@
 use super::*;
 use serde_json::{Value, json};
 use site_text::Choices;
+use stead_proto::service::Check;
 use stead_proto::site::Site;
 
 const VOLUMES: &str = "/var/lib/docker/volumes";
@@ -91,6 +92,15 @@ fn what_php_writes_outside_containers_is_no_mirror() {
     let site = site_of(&planned(&shop(), php).1).site;
     let shared = site.files.values().filter(|spec| spec.mirror().is_none());
     assert_eq!(Vec::from_iter(shared.map(|spec| &spec.path)), ["/srv/uploads"]);
+}
+
+#[test]
+fn the_endpoint_needs_php_and_restarts_it() {
+    let php = "unit|php8.4-fpm.service|0|php8.4-fpm.service|php\nsocket|php8.4-fpm.service|/run/php/www.sock";
+    let (site, name) = (site_of(&planned(&shop(), php).1).site, "php".parse().unwrap());
+    assert_eq!(site.services[&name].check, Check::Socket { path: "/run/php/www.sock".into() });
+    assert!(site.services[&name].restart.is_some());
+    assert!(site.endpoints.values().all(|endpoint| endpoint.services.contains(&name)));
 }
 
 #[test]
