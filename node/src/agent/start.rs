@@ -305,8 +305,10 @@ impl Starting<'_> {
                 .await;
         }
         let is_leaving = matches!(end, Some(End::Stop | End::Shutdown));
-        if is_leaving && self.states().borrow().site.files.values().any(|spec| spec.writer().is_some()) {
-            // The features must still send the last changes. The core ends by itself afterwards.
+        let state = self.states().borrow().clone();
+        let has_jobs = state.site.services.values().any(|service| service.job.is_some());
+        if is_leaving && (has_jobs || state.site.files.values().any(|spec| spec.writer().is_some())) {
+            // The features must still stop the jobs, and send the last changes. The core ends by itself afterwards.
             consensus.announce_commits(ANNOUNCE_TIMEOUT).await;
             let _ = self.events.send(Event::Stop).await;
             let _ = tokio::time::timeout(HANDED_OVER_WITHIN, self.events.closed()).await;

@@ -126,6 +126,20 @@ fn a_stopped_standby_is_no_incident_and_takes_over_from_a_failed_application() {
 }
 
 #[test]
+fn a_holder_that_shuts_down_stays_until_its_successor_knows_that_the_jobs_have_ended() {
+    for do_jobs_end in [true, false] {
+        let (mut world, holder, successor) = cold();
+        world.handle(holder, Event::Stop);
+        let has_stopped = |world: &World| world.nodes[&holder].mesh.as_ref().unwrap().has_stopped();
+        let stayed_ms = run_until(&mut world, 30_000, (!do_jobs_end).then_some(holder), has_stopped);
+        assert!(stayed_ms <= if do_jobs_end { 2_000 } else { 6_100 }, "{stayed_ms}");
+        world.crash(holder);
+        let waited_ms = run_until(&mut world, 30_000, None, |world| runs(world, successor));
+        assert_eq!(waited_ms < 1_000, do_jobs_end, "{waited_ms}");
+    }
+}
+
+#[test]
 fn an_application_that_starts_nowhere_is_tried_once_on_each_server() {
     let (mut world, holder, _) = cold();
     world.service(holder, false);

@@ -18,7 +18,10 @@ pub(crate) async fn leave(
     mut states: watch::Receiver<Arc<State>>,
     is_shutting_down: &watch::Sender<bool>,
 ) {
-    let was_primary = states.borrow().databases.values().any(|record| record.primary == me);
+    let before = states.borrow().clone();
+    let relays_requests = before.site.databases.iter().any(|(name, spec)| {
+        !spec.is_direct && before.databases.get(name).is_some_and(|record| record.primary == me)
+    });
     is_shutting_down.send_replace(true);
     let has_left = states.wait_for(|state| {
         let waits = |(name, spec): (_, &DatabaseSpec)| {
@@ -28,7 +31,7 @@ pub(crate) async fn leave(
     });
     if timeout(HAND_OVER_WITHIN, has_left).await.is_err() {
         tracing::warn!("the shutdown goes on, although a database still depends on this server");
-    } else if was_primary {
+    } else if relays_requests {
         sleep(WAITING_REQUESTS_END_WITHIN).await;
     }
 }

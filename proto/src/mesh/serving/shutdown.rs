@@ -5,6 +5,7 @@
 //! at the exact end of the lease if no agent returns.
 
 use crate::codec::versions::MeshVersion;
+use crate::features::jobs::permits::KILL_AFTER;
 use crate::id::Name;
 use crate::lease::{Lease, Readiness};
 use crate::marks::Mark;
@@ -20,6 +21,8 @@ const PROLONGS: MeshVersion = MeshVersion(6);
 const SLACK_MS_MAX: u32 = 1;
 /// How long a restart waits for the voters: several attempts, or one around the world.
 const PROLONGED_WITHIN: Span = Span::from_ms(500);
+/// The time for one more report, and for its way to the successor.
+const REPORTED_WITHIN: Span = Span::from_ms(1_000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
@@ -32,13 +35,17 @@ pub(crate) enum Shutdown {
     },
     /// Sending the last changes to the successors.
     HandingOver,
+    /// Telling the successors that the jobs here have ended, at most until `until`. Otherwise they would wait as for a lost server.
+    EndingJobs {
+        until: Instant,
+    },
     Complete,
 }
 
 impl Shutdown {
     pub(crate) const fn deadline(self) -> Instant {
         match self {
-            Self::Prolonging { until } => until,
+            Self::Prolonging { until } | Self::EndingJobs { until } => until,
             Self::NotBegun | Self::Isolated | Self::HandingOver | Self::Complete => Instant::NEVER,
         }
     }
@@ -79,11 +86,10 @@ impl Mesh {
         if self.shutdown == Shutdown::NotBegun && self.joining.is_running() {
             self.shutdown = Shutdown::HandingOver;
             self.improve_placement(now, out);
-            if !self.handovers.is_empty() {
-                return;
-            }
+            self.finish_shutdown(now, out);
+        } else {
+            self.stop(now, out);
         }
-        self.stop(now, out);
     }
 
     /// Stops as soon as no lease waits for the voters or for a successor.
@@ -92,12 +98,38 @@ impl Mesh {
             Shutdown::Prolonging { until } => {
                 now < until && self.leases.all().values().any(Lease::awaits_prolongation)
             }
-            Shutdown::HandingOver => !self.handovers.is_empty(),
+            Shutdown::HandingOver if !self.handovers.is_empty() => true,
+            Shutdown::HandingOver => {
+                self.shutdown = Shutdown::EndingJobs { until: now.after(KILL_AFTER).after(REPORTED_WITHIN) };
+                self.may_delay_jobs(now)
+            }
+            Shutdown::EndingJobs { until } => {
+                if !self.may_delay_jobs(now) {
+                    self.shutdown = Shutdown::EndingJobs { until: until.min(now.after(REPORTED_WITHIN)) };
+                }
+                now < until
+            }
             Shutdown::NotBegun | Shutdown::Isolated | Shutdown::Complete => return,
         };
         if !waits || !self.joining.is_running() {
             self.stop(now, out);
         }
+    }
+
+    /// Whether an endpoint with jobs is on its way to another server, or a job of it still runs here.
+    fn may_delay_jobs(&self, now: Instant) -> bool {
+        let servers = self.peers().filter(|node| self.state.is_server(*node));
+        let reports = Vec::from_iter(servers.filter_map(|node| self.peer_table.fresh_report(now, node)));
+        let idle = self.features.jobs.idle(now);
+        let is_on_its_way = |name: &Name| {
+            let has_arrived = idle.contains(name) && reports.iter().any(|report| report.holds(name));
+            self.state.site.jobs_of(name).next().is_some()
+                && !self.serving().contains_key(name)
+                && !has_arrived
+        };
+        self.state.is_server(self.me)
+            && !reports.is_empty()
+            && self.state.site.endpoints.keys().any(is_on_its_way)
     }
 
     /// Hands each endpoint without a prolonged lease over to a successor, or else releases it.
@@ -110,7 +142,7 @@ impl Mesh {
     pub(crate) fn stop_for_isolation(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let before = core::mem::replace(&mut self.shutdown, Shutdown::Isolated);
         self.leave_endpoints(now, out);
-        if matches!(before, Shutdown::Prolonging { .. } | Shutdown::HandingOver | Shutdown::Complete) {
+        if !matches!(before, Shutdown::NotBegun | Shutdown::Isolated) {
             self.shutdown = Shutdown::Complete;
         }
     }
@@ -133,7 +165,7 @@ impl Mesh {
     pub(crate) fn leaves(&self, endpoint: &Name) -> bool {
         match self.shutdown {
             Shutdown::NotBegun | Shutdown::Prolonging { .. } => false,
-            Shutdown::Isolated | Shutdown::HandingOver => true,
+            Shutdown::Isolated | Shutdown::HandingOver | Shutdown::EndingJobs { .. } => true,
             Shutdown::Complete => !self.leases.all().get(endpoint).is_some_and(Lease::is_prolonged),
         }
     }
