@@ -8,7 +8,7 @@ use crate::sites::Site;
 use anyhow::{Context as _, ensure};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const PAUSE: Duration = Duration::from_millis(250);
 const SLOW_PAGE: Duration = Duration::from_secs(1);
@@ -32,6 +32,8 @@ pub(crate) enum Habit {
     ReadsAndWrites,
     /// Reloads after three seconds, so that one request to a lost server does not count as a long outage.
     ReadsImpatiently,
+    /// The same, and writes too.
+    Impatient,
     /// Reads and writes at this server, whatever the domain says.
     Of(&'static str),
 }
@@ -99,6 +101,17 @@ impl Visitor {
         pauses(self.visits.get(first..).unwrap_or_default()).max().unwrap_or_default()
     }
 
+    /// For how long the site was not served since the last call or report: by how much the unusual times between two answers were
+    /// longer than the usual one. Unlike the longest wait, this does not depend on one request that passes between two restarts.
+    pub(crate) fn take_outage(&mut self) -> Duration {
+        let mut all = Vec::from_iter(pauses(&self.visits));
+        all.sort();
+        let usual = all.get(all.len() / 2).copied().unwrap_or_default();
+        let first = std::mem::replace(&mut self.reported, self.visits.len()).saturating_sub(1);
+        let recent = pauses(self.visits.get(first..).unwrap_or_default());
+        recent.filter(|pause| *pause > SLOW_PAGE.max(2 * usual)).map(|pause| pause - usual).sum()
+    }
+
     /// The sum of all times between two answers that were longer than a slow page.
     pub(crate) fn downtime(&self) -> Duration {
         pauses(&self.visits).filter(|pause| *pause > SLOW_PAGE).map(|pause| pause - PAUSE).sum()
@@ -134,10 +147,14 @@ impl Visitor {
 
 fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit>) {
     for number in 0..VISITS_MAX {
-        let (begun, text) = (
-            Instant::now(),
-            (number % 2 == 1 && habit != Habit::ReadsImpatiently).then(|| format!("text-{number}")),
-        );
+        // Some sites refuse a text that another visitor has written.
+        let mark = if habit == Habit::Impatient {
+            format!("{}-", UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())
+        } else {
+            String::new()
+        };
+        let writes = number % 2 == 1 && habit != Habit::ReadsImpatiently;
+        let (begun, text) = (Instant::now(), writes.then(|| format!("text-{mark}{number}")));
         let result = request(shell, site, habit, text.as_deref())
             .map_err(|error| format!("request {number}: {error:#}"));
         if visits.send(Visit { begun, ended: Instant::now(), text, result }).is_err() {
@@ -158,7 +175,7 @@ fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyh
         "--connect-timeout",
         "4",
         "--max-time",
-        if habit == Habit::ReadsImpatiently { "3" } else { "30" },
+        if matches!(habit, Habit::ReadsImpatiently | Habit::Impatient) { "3" } else { "30" },
     ]);
     curl.args(["--write-out", "\n%{http_code} %header{x-server}"]);
     if let Habit::Of(server) = habit {

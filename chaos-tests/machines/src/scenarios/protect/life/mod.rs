@@ -1,13 +1,13 @@
 //! The same ordinary acts on a protected server and on its twin without stead. Then faults that last, which must still move the site.
 //!
-//! Each word of `STEAD_SEED` chooses one order of the acts, and `STEAD_ACTS` has words of which their names must have one.
+//! Each number in `STEAD_SEED` draws a sequence of acts, and `STEAD_ACTS` has words of which their names must have one.
 
 use super::cases::{self, Case};
 use super::{HOLDER, Scene};
 use crate::host::until;
 use crate::laptop::PATIENCE_SECONDS;
 use crate::machine::Shell;
-use crate::visitor::Visitor;
+use crate::visitor::{Habit, Visitor};
 use crate::world::World;
 use anyhow::{Context as _, ensure};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -16,7 +16,18 @@ use std::time::{Duration, Instant};
 
 /// How much longer visitors may wait than without stead.
 const EXTRA_MAX: Duration = Duration::from_secs(1);
+/// stead counts no move as cheaper than this. Otherwise a restart of nginx would move a site in PHP.
+const PRICE_MIN: Duration = Duration::from_secs(4);
+/// After a loss of power, a successor starts its jobs only once those of the old holder must have ended.
+const WAIT_FOR_JOBS: Duration = Duration::from_secs(15);
+/// What a real server needs for its firmware and kernel. These machines have neither.
+const BOOT_OF_KERNEL: Duration = Duration::from_secs(15);
 const BETWEEN_LOSSES: Duration = Duration::from_secs(60);
+/// Each seed draws so small a share of the acts. The seeds 0 to 2 together have all of them, and so do 3 to 5.
+const SHARES: usize = 3;
+const SEEDS: &str = "0 1 2";
+/// For so long, stead takes a fault for a result of the last login.
+const AFTER_LOGIN: Duration = Duration::from_secs(60);
 const TWIN: &str = "twin";
 
 /// A site, and the script with the commands that the acts need.
@@ -46,8 +57,10 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     scene.laptop.enter("stead apply site.toml --yes")?;
     let price = measure_price(&mut scene)?;
     let mut day = Day { scene, script, price, misses: Vec::new() };
-    day.compare_with_twin(world)?;
-    day.come_home(world)?;
+    let mut of_twin = day.compare_with_twin(world)?;
+    day.reboot_and_come_home(world, &mut of_twin)?;
+    drop(of_twin);
+    world.machine(TWIN)?.lose_power()?;
     day.lose_the_others(world)?;
     day.lose_the_holder(world)?;
     day.break_for_good(world)?;
@@ -56,12 +69,14 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
 }
 
 impl Day {
-    fn compare_with_twin(&mut self, world: &mut World) -> anyhow::Result<()> {
+    /// Returns the twin's visitor.
+    fn compare_with_twin(&mut self, world: &mut World) -> anyhow::Result<Visitor> {
         let (case, laptop) = (self.scene.case, &self.scene.laptop);
         case.add_first_server(world, laptop, TWIN)?.run(&format!("{}\nprepare", self.script))?;
         let mut of_twin = Visitor::of_server(laptop, case.site, TWIN);
-        for seed in std::env::var("STEAD_SEED").unwrap_or_default().split(' ') {
-            for act in acts(&self.script, seed) {
+        for seed in std::env::var("STEAD_SEED").unwrap_or(SEEDS.into()).split_whitespace() {
+            println!("seed {seed}");
+            for act in acts(&self.script, seed.parse().context("STEAD_SEED needs numbers")?) {
                 // The start of an application alone varies by more than a second here. So two of three tries decide.
                 if self.try_act(&act, &mut of_twin)?.is_some() {
                     let repeats = [self.try_act(&act, &mut of_twin)?, self.try_act(&act, &mut of_twin)?];
@@ -70,19 +85,17 @@ impl Day {
             }
         }
         self.scene.visitor.check_writes(case.site, &self.scene.web1)?;
-        world.machine(TWIN)?.lose_power()
+        Ok(of_twin)
     }
 
     /// Returns a line if visitors have waited too long.
     fn try_act(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
-        self.longest_waits(of_twin)?;
+        self.outages(of_twin)?;
         // Both at once, so that they have the same load.
         let logins = [self.log_in("web1", act)?, self.log_in(TWIN, act)?];
         let [with, without] = logins.map(|login| login.wait_with_output());
         let (with, without) = (with?, without?);
-        let [waited, usual] = self.longest_waits(of_twin)?;
-        let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
-        println!("{line}");
+        let miss = self.compare_outages(act, of_twin)?;
         if with.status != without.status {
             let said = String::from_utf8_lossy(&with.stderr);
             self.misses.push(format!(
@@ -93,15 +106,22 @@ impl Day {
             ));
         }
         ensure!(self.scene.laptop.status(HOLDER)? == "web1", "{act} has moved the site");
+        Ok(miss)
+    }
+
+    fn compare_outages(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
+        let [waited, usual] = self.outages(of_twin)?;
+        let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
+        println!("{line}");
         Ok((waited > usual + EXTRA_MAX).then_some(line))
     }
 
     /// Since the last call, with and without stead.
-    fn longest_waits(&mut self, of_twin: &mut Visitor) -> anyhow::Result<[Duration; 2]> {
+    fn outages(&mut self, of_twin: &mut Visitor) -> anyhow::Result<[Duration; 2]> {
         let since = Instant::now();
         self.scene.visitor.wait_until_served_since(since)?;
         of_twin.wait_until_served_since(since).context("without stead")?;
-        Ok([self.scene.visitor.take_longest_wait(), of_twin.take_longest_wait()])
+        Ok([self.scene.visitor.take_outage(), of_twin.take_outage()])
     }
 
     fn log_in(&self, server: &str, act: &str) -> anyhow::Result<Child> {
@@ -110,8 +130,8 @@ impl Day {
         Ok(ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?)
     }
 
-    fn come_home(&mut self, world: &mut World) -> anyhow::Result<()> {
-        let Scene { laptop, visitor, case, .. } = &mut self.scene;
+    fn reboot_and_come_home(&mut self, world: &mut World, of_twin: &mut Visitor) -> anyhow::Result<()> {
+        let Scene { laptop, case, .. } = &self.scene;
         laptop.try_to_enter("stead status")?;
         laptop.try_to_enter("stead accept web1")?;
         laptop.wait_for("stead sync --yes")?;
@@ -126,12 +146,16 @@ impl Day {
             laptop.wait_for("stead status")?;
         }
         web2.run("touch /run/slow; rm -f /run/crond.reboot")?;
-        world.machine("web1")?.reboot()?;
+        self.outages(of_twin)?;
+        reboot_with_twin(world)?;
+        let Scene { laptop, visitor, .. } = &mut self.scene;
         laptop.wait_for("stead incidents --json | grep 'its home web1 is well again'")?;
         ensure!(visitor.wait_until_served()? == "web1");
         web2.run("test -e /run/finished").context("the return has ended a cron job")?;
-        visitor.report("during a reboot and the way home");
-        laptop.wait_for("stead status").map(drop)
+        laptop.wait_for("stead status")?;
+        let miss = self.compare_outages("a reboot and the way home", of_twin)?;
+        self.misses.extend(miss);
+        Ok(())
     }
 
     fn lose_the_others(&mut self, world: &mut World) -> anyhow::Result<()> {
@@ -151,7 +175,10 @@ impl Day {
     }
 
     fn lose_the_holder(&mut self, world: &mut World) -> anyhow::Result<()> {
-        self.expect_move("a loss of power", "web2", || world.machine("web1")?.lose_power())?;
+        let is_cold =
+            self.scene.laptop.wait_for("stead status")?.contains("after it has started the application");
+        let extra = if is_cold { WAIT_FOR_JOBS } else { Duration::ZERO };
+        self.expect_move("a loss of power", "web2", extra, || world.machine("web1")?.lose_power())?;
         world.machine("web1")?.boot()?;
         let Scene { laptop, visitor, .. } = &mut self.scene;
         laptop.wait_for("ssh web1 'rm -rf /var/lib/stead/files/*/lost'; stead status")?;
@@ -162,6 +189,7 @@ impl Day {
 
     fn break_for_good(&mut self, world: &mut World) -> anyhow::Result<()> {
         let [web1, web2] = [world.machine("web1")?.shell()?, world.machine("web2")?.shell()?];
+        std::thread::sleep(AFTER_LOGIN);
         expect_cron_job(&web1, &web2)?;
         self.break_on(&web1, "break_database", "web2")?;
         expect_cron_job(&web2, &web1)?;
@@ -178,16 +206,18 @@ impl Day {
     /// Nobody is logged in for this.
     fn break_on(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
         let script = format!("{}\n{fault}", self.script);
-        self.expect_move(fault, next, || holder.run(&script).map(drop))
+        self.expect_move(fault, next, Duration::ZERO, || holder.run(&script).map(drop))
     }
 
+    /// Visitors may wait for twice the price of a move, and for `extra`.
     fn expect_move(
         &mut self,
         fault: &str,
         next: &str,
+        extra: Duration,
         cause: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let visitor = &mut self.scene.visitor;
+        let mut visitor = Visitor::with_habit(&self.scene.laptop, self.scene.case.site, Habit::Impatient);
         visitor.wait_until_served()?;
         visitor.take_longest_wait();
         cause()?;
@@ -198,9 +228,18 @@ impl Day {
         let waited = visitor.take_longest_wait();
         let line = format!("{fault}: visitors waited {waited:.1?}, and {:.1?} in a planned move", self.price);
         println!("{line}");
-        self.misses.extend((waited > 2 * self.price).then_some(line));
+        self.misses.extend((waited > 2 * self.price.max(PRICE_MIN) + extra).then_some(line));
         Ok(())
     }
+}
+
+fn reboot_with_twin(world: &mut World) -> anyhow::Result<()> {
+    let servers = ["web1", TWIN];
+    servers.iter().try_for_each(|server| world.machine(server)?.begin_shutdown())?;
+    servers.iter().try_for_each(|server| world.machine(server)?.wait_until_off())?;
+    std::thread::sleep(BOOT_OF_KERNEL);
+    // The twin must not wait for the other.
+    servers.iter().rev().try_for_each(|server| world.machine(server)?.boot())
 }
 
 fn measure_price(Scene { laptop, visitor, .. }: &mut Scene) -> anyhow::Result<Duration> {
@@ -218,13 +257,12 @@ fn expect_cron_job(holder: &Shell, standby: &Shell) -> anyhow::Result<()> {
     standby.run(is_idle).map(drop).context("the standby runs the cron job too")
 }
 
-/// In the order of the seed.
-fn acts(script: &str, seed: &str) -> Vec<String> {
+fn acts(script: &str, seed: usize) -> Vec<String> {
     let words = std::env::var("STEAD_ACTS").unwrap_or_default();
     let names = script.lines().filter_map(|line| Some(line.strip_prefix("act_")?.split_once("()")?.0));
     let mut all = Vec::from_iter(
         names.filter(|name| words.split(' ').any(|word| name.contains(word))).map(String::from),
     );
-    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, name)));
-    all
+    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed / SHARES, name)));
+    all.into_iter().skip(seed % SHARES).step_by(SHARES).collect()
 }
