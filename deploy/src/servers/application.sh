@@ -201,9 +201,8 @@ for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
     php*-fpm.service)
         uses "$unit" /etc/php
         version=${unit#php}
-        for path in $(grep -Ehrs --include '*.conf' '^listen *= */' "/etc/php/${version%-fpm.service}/fpm/pool.d" | sed -E 's,^[^/]*([^[:space:];]*).*,\1,'); do
-            [ ! -S "$path" ] || say socket "$unit" "$path"
-        done
+        grep -Ehrs --include '*.conf' '^listen *= */' "/etc/php/${version%-fpm.service}/fpm/pool.d" | sed -E 's,^[^/]*([^[:space:];]*).*,\1,' |
+            while read -r path; do [ ! -S "$path" ] || say socket "$unit" "$path"; done
         ;;
     *) [ "$is_own" = 1 ] || continue ;;
     esac

@@ -111,7 +111,8 @@ impl Day {
 
     fn compare_outages(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
         let [waited, usual] = self.outages(of_twin)?;
-        let line = format!("{act}: visitors waited {waited:.1?}, and {usual:.1?} without stead");
+        let [with, without] = [waited, usual].map(|outage| outage.as_secs_f64());
+        let line = format!("{act}: visitors waited {with:.1} s, and {without:.1} s without stead");
         println!("{line}");
         Ok((waited > usual + EXTRA_MAX).then_some(line))
     }
