@@ -51,7 +51,7 @@ impl Inspected {
     /// `None` if there is no such container.
     pub(crate) async fn find(name: &str) -> io::Result<Option<Self>> {
         match Self::of(name).await {
-            Err(error) if error.to_string().contains("No such") => Ok(None),
+            Err(error) if docker::is_missing(&error) => Ok(None),
             found => found.map(Some),
         }
     }

@@ -18,7 +18,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 const HEADERS_MAX: usize = 32;
 
-/// Returns JSON. An error has "No such" if there is no such container.
+/// Returns JSON.
 pub(super) async fn inspect(container: &str) -> io::Result<String> {
     match socket_for(container).await {
         Some(socket) => request(socket, &format!("GET /containers/{container}/json")).await,
@@ -31,6 +31,11 @@ pub(crate) async fn start(container: &str) -> io::Result<()> {
         Some(socket) => request(socket, &format!("POST /containers/{container}/start")).await.map(drop),
         None => run(&["start", container]).await.map(drop),
     }
+}
+
+/// Whether an error says that there is no such container. Without its socket, Docker says nothing, and containers may still run.
+pub(super) fn is_missing(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::NotConnected && error.to_string().contains("No such")
 }
 
 /// The one that `docker` uses. `None` if that is no Unix socket, or if the name would need quoting.
@@ -59,7 +64,8 @@ async fn request(socket: &Path, method_and_path: &str) -> io::Result<String> {
     };
     let result = timeout(ANSWER_WITHIN, exchange).await.unwrap_or_else(|late| Err(late.into()));
     result.map_err(|error| {
-        io::Error::other(format!("Docker does not answer at {}: {error}", socket.display()))
+        let text = format!("Docker does not answer at {}: {error}", socket.display());
+        io::Error::new(io::ErrorKind::NotConnected, text)
     })?;
     body_of(&answer)
 }
@@ -83,6 +89,15 @@ fn body_of(answer: &[u8]) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_missing_socket_is_no_missing_container() {
+        let directory = tempfile::tempdir().unwrap();
+        let silence = request(&directory.path().join("docker.sock"), "GET /containers/db/json").await;
+        assert!(!is_missing(&silence.unwrap_err()));
+        let answer = body_of(b"HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"No such container: db\"}");
+        assert!(is_missing(&answer.unwrap_err()));
+    }
 
     #[test]
     fn only_a_whole_answer_of_success_has_a_body() {
