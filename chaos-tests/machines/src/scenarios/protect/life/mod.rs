@@ -16,10 +16,6 @@ use std::time::{Duration, Instant};
 
 /// How much longer visitors may wait than without stead.
 const EXTRA_MAX: Duration = Duration::from_secs(1);
-/// stead counts no move as cheaper than this. Otherwise a restart of nginx would move a site in PHP.
-const PRICE_MIN: Duration = Duration::from_secs(4);
-/// After a loss of power, a successor starts its jobs only once those of the old holder must have ended.
-const WAIT_FOR_JOBS: Duration = Duration::from_secs(15);
 /// What a real server needs for its firmware and kernel. These machines have neither.
 const BOOT_OF_KERNEL: Duration = Duration::from_secs(15);
 const BETWEEN_LOSSES: Duration = Duration::from_secs(60);
@@ -176,10 +172,7 @@ impl Day {
     }
 
     fn lose_the_holder(&mut self, world: &mut World) -> anyhow::Result<()> {
-        let is_cold =
-            self.scene.laptop.wait_for("stead status")?.contains("after it has started the application");
-        let extra = if is_cold { WAIT_FOR_JOBS } else { Duration::ZERO };
-        self.expect_move("a loss of power", "web2", extra, || world.machine("web1")?.lose_power())?;
+        self.expect_move("a loss of power", "web2", || world.machine("web1")?.lose_power())?;
         world.machine("web1")?.boot()?;
         let Scene { laptop, visitor, .. } = &mut self.scene;
         laptop.wait_for("ssh web1 'rm -rf /var/lib/stead/files/*/lost'; stead status")?;
@@ -207,15 +200,14 @@ impl Day {
     /// Nobody is logged in for this.
     fn break_on(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
         let script = format!("{}\n{fault}", self.script);
-        self.expect_move(fault, next, Duration::ZERO, || holder.run(&script).map(drop))
+        self.expect_move(fault, next, || holder.run(&script).map(drop))
     }
 
-    /// Visitors may wait for twice the price of a move, and for `extra`.
+    /// Visitors may wait for twice the price of a move.
     fn expect_move(
         &mut self,
         fault: &str,
         next: &str,
-        extra: Duration,
         cause: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut visitor = Visitor::with_habit(&self.scene.laptop, self.scene.case.site, Habit::Impatient);
@@ -229,7 +221,7 @@ impl Day {
         let waited = visitor.take_longest_wait();
         let line = format!("{fault}: visitors waited {waited:.1?}, and {:.1?} in a planned move", self.price);
         println!("{line}");
-        self.misses.extend((waited > 2 * self.price.max(PRICE_MIN) + extra).then_some(line));
+        self.misses.extend((waited > 2 * self.price).then_some(line));
         Ok(())
     }
 }
