@@ -14,7 +14,7 @@ use crate::features::{database, pages};
 use crate::json::{DatabaseState, Document, Health, Verdict};
 use crate::output::{Outcome, note};
 use crate::render::Paint;
-use crate::stored_text::drill::{DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
+use crate::stored_text::drill::{CUT_SHORT, DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
 use crate::visits::OutageProbe;
 use crate::words::{now_unix_ms, span};
 use crate::{progress, view};
@@ -111,6 +111,8 @@ pub(super) struct Drill {
     page_problem: Option<String>,
     /// Why the holder has called a move off.
     called_off: Option<String>,
+    /// Whether a holder was lost or overloaded before it had sent its last changes.
+    cut_short: bool,
     /// Whether visitors waited longer than `--within`.
     too_slow: bool,
     /// Whether both moves succeeded within the time limit, and the pages worked.
@@ -181,7 +183,8 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
         }
     }
     drop(arriving);
-    let Arrival { there_ms, mut databases_followed, mut called_off } = arrival.unwrap_or_default();
+    let Arrival { there_ms, mut databases_followed, mut called_off, mut cut_short } =
+        arrival.unwrap_or_default();
     if there_ms.is_some() && !interrupted {
         let stay = async {
             let arrived = Instant::now();
@@ -203,7 +206,9 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
     let begun = Instant::now();
     let back = async {
         let index = step(session, endpoint, order::Drill::Back(from.0), &answers).await?;
-        if let Some(why) = why_called_off(session, endpoint, from.0, index).await {
+        let outcome = handover(session, endpoint, from.0, index).await;
+        cut_short |= outcome == Some(moves::Outcome::CutShort);
+        if let Some(moves::Outcome::CalledOff(why)) = outcome {
             (called_off, databases_followed) = (Some(why), false);
             return Ok(None);
         }
@@ -247,10 +252,12 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
             && page_problem.is_none()
             && there_ms.is_some()
             && back_ms.is_some()
-            && !too_slow,
+            && !too_slow
+            && !cut_short,
         too_slow,
         page_problem,
         called_off,
+        cut_short,
         interrupted,
         incident: incident(&answers, endpoint),
     };
@@ -280,6 +287,7 @@ struct Arrival {
     there_ms: Option<u64>,
     databases_followed: bool,
     called_off: Option<String>,
+    cut_short: bool,
 }
 
 async fn arrive(
@@ -289,12 +297,15 @@ async fn arrive(
     order: Option<u64>,
     (begun, within): (Instant, Duration),
 ) -> Arrival {
-    let called_off = why_called_off(session, endpoint, to.0, order).await;
-    if called_off.is_some() || !is_served_within(session, endpoint, to.0, within).await {
-        return Arrival { called_off, ..Arrival::default() };
+    let outcome = handover(session, endpoint, to.0, order).await;
+    let mut arrival = Arrival { cut_short: outcome == Some(moves::Outcome::CutShort), ..Arrival::default() };
+    if let Some(moves::Outcome::CalledOff(why)) = outcome {
+        arrival.called_off = Some(why);
+    } else if is_served_within(session, endpoint, to.0, within).await {
+        arrival.there_ms = Some(ms(begun.elapsed()));
+        arrival.databases_followed = are_protected_on(session, databases, &to.1).await;
     }
-    let there_ms = Some(ms(begun.elapsed()));
-    Arrival { there_ms, databases_followed: are_protected_on(session, databases, &to.1).await, called_off }
+    arrival
 }
 
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
@@ -316,20 +327,17 @@ async fn step(
 }
 
 /// Waits while the holder stops its jobs and sends its last changes.
-async fn why_called_off(
+async fn handover(
     session: &Session,
     endpoint: &Name,
     to: NodeId,
     order: Option<u64>,
-) -> Option<String> {
+) -> Option<moves::Outcome> {
     let answers = session.ask_again().await;
     if Agreement::of(&answers).state()?.site.files.is_empty() {
         return None;
     }
-    match (Move { endpoint: endpoint.clone(), to }).wait(session, order).await? {
-        moves::Outcome::CalledOff(why) => Some(why),
-        moves::Outcome::Moved => None,
-    }
+    Move { endpoint: endpoint.clone(), to }.wait(session, order).await
 }
 
 async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, within: Duration) -> bool {
@@ -488,6 +496,9 @@ fn render(drill: &Drill) -> String {
     if let Some(why) = &drill.called_off {
         text.push_str(&format!("; the move was called off: {why}"));
     }
+    if drill.cut_short {
+        text.push_str(&format!("; {CUT_SHORT}, so its last changes may be missing: see `stead status`"));
+    }
     if let Some(problem) = &drill.page_problem {
         text.push_str(&format!("; {WRONG_PAGE} on {to}: {problem}"));
     }
@@ -517,10 +528,12 @@ mod tests {
     use crate::stored_text::drill::has_worked;
 
     #[test]
-    fn the_stored_result_of_a_drill_that_was_too_slow_or_called_off_is_no_success() {
+    fn the_stored_result_of_a_drill_that_was_too_slow_called_off_or_cut_short_is_no_success() {
         let good = Drill { there_ms: Some(900), back_ms: Some(900), ..Drill::default() };
         let slow = Drill { too_slow: true, ..good.clone() };
         let called_off = Drill { there_ms: None, called_off: Some("why".into()), ..good.clone() };
-        assert_eq!([good, slow, called_off].map(|drill| has_worked(&render(&drill))), [true, false, false]);
+        let cut_short = Drill { cut_short: true, ..good.clone() };
+        let all = [good, slow, called_off, cut_short];
+        assert_eq!(all.map(|drill| has_worked(&render(&drill))), [true, false, false, false]);
     }
 }

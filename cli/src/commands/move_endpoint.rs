@@ -79,10 +79,11 @@ pub(super) async fn run(session: &Session, args: &MoveArgs) -> Result<Exit, Fail
     let mut done = order(session, act, &answers, format!("{endpoint} is moved to {to}")).await?;
     if !args.no_wait {
         let outcome = planned.wait(session, done.index).await;
-        if let Some(Outcome::CalledOff(why)) = &outcome {
-            return Err(planned.called_off(why));
+        match &outcome {
+            Some(Outcome::CalledOff(why)) => return Err(planned.called_off(why)),
+            Some(Outcome::CutShort) if !args.force => return Err(planned.cut_short()),
+            Some(Outcome::CutShort | Outcome::Moved) | None => done.carried_out = Some(outcome.is_some()),
         }
-        done.carried_out = Some(outcome.is_some());
     }
     finish(session, &done)
 }

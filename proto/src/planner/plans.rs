@@ -67,6 +67,7 @@ fn succeed(
     let called_off =
         inventory.live_report(successor).and_then(|report| report.called_off(name, plan.origin()));
     let (because, cause) = called_off
+        .filter(|_| plan.seats.first().is_some_and(|seat| seat.node != successor))
         .map(|why| Cause::CalledOff { why: bounded_text(why) })
         .or_else(|| cause(state, inventory, name, spec, plan, successor))
         .map_or_else(Default::default, |cause| stored(state.version, cause));

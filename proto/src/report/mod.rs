@@ -350,7 +350,8 @@ impl Report {
         self.upkeep.as_ref()?.configuration.get(name)
     }
 
-    /// Why it has called off the move that the log entry `order` asks for, if it has.
+    /// Why it has called off the move that the log entry `order` asks for, if it has. For the server that the order
+    /// names: why that lacks the last changes, if it may.
     #[must_use]
     pub fn called_off(&self, endpoint: &Name, order: u64) -> Option<&str> {
         let last = self.upkeep.as_ref()?.called_off.get(endpoint)?;

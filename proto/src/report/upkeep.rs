@@ -22,7 +22,8 @@ pub struct UpkeepSeen {
     pub pings: BTreeMap<Name, Option<String>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub release: Option<Box<ReleaseSeen>>,
-    /// By endpoint: the last move that this node has called off since it took over.
+    /// By endpoint: the last move that this node has called off since it took over. Or else the move by which it took
+    /// over, if the last holder has not finished that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub called_off: BTreeMap<Name, CalledOff>,
 }

@@ -11,7 +11,7 @@ use stead_proto::features::files::handover::Obstacle;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake};
 use stead_proto::features::jobs::permits::Permit;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::{Event, Observation};
+use stead_proto::mesh::{Event, Now, Observation};
 use stead_proto::order::Act;
 
 /// Returns the holder and its successor.
@@ -131,6 +131,36 @@ fn a_move_that_was_called_off_can_be_ordered_again() {
         report_sent(&mut world, holder, result);
         pass_ms(&mut world, 5_000);
         assert_eq!(world.holders(), [serves]);
+    }
+}
+
+#[test]
+fn the_successor_tells_of_an_ordered_move_that_ended_without_the_last_changes() {
+    type End = fn(&mut World, NodeId);
+    let ends: [(End, bool); 4] = [
+        (|world, holder| report_sent(world, holder, Ok(())), false),
+        (|world, holder| world.crash(holder), true),
+        (|world, holder| world.isolate(holder, true), true),
+        (
+            |world, holder| {
+                world.handle(holder, Event::Stop);
+                report_sent(world, holder, Err(Obstacle::CannotRead));
+            },
+            true,
+        ),
+    ];
+    for (number, (end, is_cut_short)) in ends.into_iter().enumerate() {
+        let (mut world, holder, to) = with_sqlite(MeshVersion::NEWEST);
+        world.order(Act::Move { endpoint: www(), to });
+        pass_ms(&mut world, 2_000);
+        let order = state(&world).plans[&www()].origin();
+        end(&mut world, holder);
+        pass_ms(&mut world, 5_000);
+        assert_eq!(world.holders(), [to], "end {number}");
+        let report =
+            world.nodes[&to].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").own;
+        assert_eq!(report.called_off(&www(), order).is_some(), is_cut_short, "end {number}");
+        assert!(!format!("{:?}", state(&world).incidents).contains("MoveCalledOff"), "end {number}");
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Move {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Moved,
+    /// The holder was lost meanwhile, or had to go. The last changes may have stayed there.
+    CutShort,
     /// With the holder's reason.
     CalledOff(String),
 }
@@ -71,6 +73,7 @@ impl Move {
     pub(crate) fn result_of(&self, outcome: Option<Outcome>) -> Result<(), Failure> {
         match outcome {
             Some(Outcome::Moved) => Ok(()),
+            Some(Outcome::CutShort) => Err(self.cut_short()),
             Some(Outcome::CalledOff(why)) => Err(self.called_off(&why)),
             None => Err(Failure::Unknown(format!("{} has not moved yet: see `stead status`", self.endpoint))),
         }
@@ -109,13 +112,22 @@ impl Move {
     /// A move counts as called off once the log names the holder again, so that the next command finds all in order.
     pub(crate) fn outcome(&self, agreement: &Agreement<'_>, order: Option<u64>) -> Option<Outcome> {
         let holding = agreement.holding(&self.endpoint);
-        if holding.agreed && holding.serving == [self.to].into() {
-            return Some(Outcome::Moved);
-        }
         let plan = agreement.state()?.plans.get(&self.endpoint)?;
-        let (holder, order) = (plan.seats.first()?.node, order.unwrap_or(plan.origin()));
-        let why = agreement.recent_report_of(holder)?.called_off(&self.endpoint, order)?;
-        Some(Outcome::CalledOff(terminal_safe(why)))
+        let order = order.unwrap_or(plan.origin());
+        let problem_of = |node| agreement.recent_report_of(node)?.called_off(&self.endpoint, order);
+        if holding.agreed && holding.serving == [self.to].into() {
+            return Some(if problem_of(self.to).is_some() { Outcome::CutShort } else { Outcome::Moved });
+        }
+        let holder = plan.seats.first().filter(|seat| seat.node != self.to)?.node;
+        Some(Outcome::CalledOff(terminal_safe(problem_of(holder)?)))
+    }
+
+    pub(crate) fn cut_short(&self) -> Failure {
+        Failure::Failed(format!(
+            "{} has moved, but its last holder was lost or overloaded before it had handed over, so the last changes may be \
+             missing. That server keeps them, and `stead status` says where once it answers",
+            self.endpoint
+        ))
     }
 
     pub(crate) fn called_off(&self, why: &str) -> Failure {
@@ -180,6 +192,7 @@ mod tests {
     use super::*;
     use crate::exit::Exit;
     use crate::sample;
+    use stead_proto::report::upkeep::CalledOff;
 
     #[test]
     fn only_a_move_that_has_arrived_lets_the_next_step_begin() {
@@ -192,5 +205,17 @@ mod tests {
         };
         assert_eq!(exit(holder), Ok(()));
         assert_eq!(exit(NodeId(holder.0 % 3 + 1)), Err(Exit::Unknown));
+    }
+
+    #[test]
+    fn a_move_that_has_arrived_without_its_handover_fails() {
+        let (mut answers, endpoint) = (sample::healthy(), sample::name("www"));
+        let to = Agreement::of(&answers).holding(&endpoint).holder.unwrap();
+        let report = &mut answers.get_mut(&to).unwrap().answer.as_mut().unwrap().own;
+        let problem = CalledOff { order: 7, why: String::new() };
+        report.upkeep.get_or_insert_default().called_off.insert(endpoint.clone(), problem);
+        let outcome =
+            |order| Move { endpoint: endpoint.clone(), to }.outcome(&Agreement::of(&answers), Some(order));
+        assert_eq!([7, 8].map(outcome), [Some(Outcome::CutShort), Some(Outcome::Moved)]);
     }
 }

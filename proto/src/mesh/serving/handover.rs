@@ -1,5 +1,6 @@
 //! A handover that loses no write. A holder with data closes its gate, stops its jobs, and sends the last changes to the
 //! successor. It keeps the lease meanwhile, so that nobody else serves. If the changes do not arrive, it calls an ordered move off.
+//! If it cannot, because it is lost or has to go, its release does not name the successor. That server then tells the operator.
 //!
 //! **Invariant.** The lease protocol is the same with and without this. The gate only closes earlier, and a holder that stays
 //! takes over from the successor like any other node.
@@ -13,6 +14,7 @@ use crate::features::jobs::permits::FINISH_MAX;
 use crate::id::{Name, NodeId};
 use crate::lease::Readiness;
 use crate::mesh::{Effect, Mesh, Task};
+use crate::plan::Epoch;
 use crate::report::ServiceSeen;
 use crate::report::upkeep::CalledOff;
 use crate::roster::Standing;
@@ -29,6 +31,8 @@ pub(crate) struct Handovers {
     /// By endpoint.
     all: BTreeMap<Name, UnderWay>,
     called_off: BTreeMap<Name, CalledOff>,
+    /// The log index of the last order for which a holder has released the lease to this node.
+    released: BTreeMap<Name, u64>,
     /// The last [`Task::SendLastChanges`] and [`Task::Write`].
     ordered: BTreeMap<Name, Handover>,
     held: BTreeSet<Name>,
@@ -154,6 +158,26 @@ impl Mesh {
         true
     }
 
+    /// The holder has released the lease, and has named this node.
+    pub(super) fn take_release(&mut self, name: &Name) {
+        let order = self.state.plans.get(name).map(|plan| (name.clone(), plan.origin()));
+        self.handovers.released.extend(order);
+    }
+
+    /// Notes a lease that this node was ordered to take, and has got without the last changes.
+    pub(super) fn check_takeover(&mut self, name: &Name, epoch: Epoch) {
+        self.handovers.called_off.remove(name);
+        let Some(order) = self.state.plans.get(name).map(|plan| plan.origin()) else { return };
+        let is_ordered = epoch.rank == 0 && self.state.version >= CALL_OFF_SINCE;
+        if is_ordered
+            && self.handovers.released.get(name) != Some(&order)
+            && !self.data_to_send(name, true).is_empty()
+        {
+            let why = "its last holder has not finished the handover".into();
+            self.handovers.called_off.insert(name.clone(), CalledOff { order, why });
+        }
+    }
+
     /// Whether the jobs of an endpoint that is being handed over may take their time to stop.
     pub(crate) fn may_jobs_finish(&self, name: &Name) -> bool {
         self.shutdown == Shutdown::NotBegun
@@ -204,10 +228,17 @@ impl Mesh {
         };
         let failure = under_way.failure.clone().or(failure);
         let goes_on = is_there && !(under_way.is_return && failure.is_some());
+        let is_cut_short = failure.is_some() && self.move_order(name, to).is_some();
         if let (Some(order), Some(failure)) = (order, failure) {
             self.call_off(now, name, (order, to), &failure, out);
         } else if goes_on && (under_way.lacking.is_empty() || is_send_late) {
-            self.with_lease(now, name, out, |lease, view, outputs| lease.hand_over(now, view, to, outputs));
+            self.with_lease(now, name, out, |lease, view, outputs| {
+                if is_cut_short {
+                    lease.release(now, view, outputs);
+                } else {
+                    lease.hand_over(now, view, to, outputs);
+                }
+            });
         } else if goes_on {
             if let Some(under_way) = self.handovers.all.get_mut(name).filter(|_| is_idle || is_stop_late) {
                 under_way.sending_since.get_or_insert(now);

@@ -181,6 +181,9 @@ impl Mesh {
         if !self.joining.is_running() {
             return;
         }
+        if matches!(message, lease::Message::Release { next, .. } if next == Some(self.me)) {
+            self.take_release(endpoint);
+        }
         if let lease::Message::Ask { epoch, .. } = message
             && self.is_asked_to_step_down(now, endpoint, from, epoch)
             && self.prepare_handover(now, endpoint, from, out)
@@ -261,7 +264,10 @@ impl Mesh {
                 out.push(Effect::StoreRecords(self.leases.records.clone()));
             }
             Output::Send { to, message } => send(out, to, &Message::Lease(name.clone(), message)),
-            Output::Open { epoch, until } => self.serve(now, name, epoch, until, out),
+            Output::Open { epoch, until } => {
+                self.check_takeover(name, epoch);
+                self.serve(now, name, epoch, until, out);
+            }
             Output::Extend { epoch, until } => {
                 let Some(serving) = self.leases.serving.get_mut(name) else { return };
                 (serving.epoch, serving.until) = (epoch, until);
