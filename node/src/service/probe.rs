@@ -15,10 +15,13 @@ use stead_proto::health::Probed;
 use stead_proto::service::{Check, Service, StatusRange};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// A timer later than this means that the node stalled, not the application.
 pub(super) const TIMER_LATE_MAX: Duration = Duration::from_millis(50);
+/// A job's page is requested again if it takes so many times as long as before, and at least so long.
+const LATE_FACTOR: u32 = 4;
+const LATE_AFTER_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -28,11 +31,21 @@ pub(super) enum Outcome {
     Inconclusive(String),
 }
 
-/// Probes `service` once. Takes at most `timeout_ms`, unless the node stalls.
-pub(super) async fn probe(service: &Service, fronts: &EndpointPorts) -> Outcome {
+/// Probes `service` once. Takes at most `timeout_ms`, unless the node stalls. `usual` is how long the last probe took.
+pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Duration) -> Outcome {
     let limit = Duration::from_millis(service.timeout_ms.into());
     let started = Instant::now();
-    let Ok(result) = timeout(limit, run(&service.check, fronts)).await else {
+    let late_after = usual.saturating_mul(LATE_FACTOR).clamp(LATE_AFTER_MIN.min(limit), limit);
+    let may_repeat =
+        service.job.is_some() && matches!(service.check, Check::Http { .. }) && late_after < limit;
+    let answer = async {
+        tokio::select! {
+            biased;
+            result = run(&service.check, fronts) => result,
+            result = repeat(&service.check, fronts, late_after), if may_repeat => result,
+        }
+    };
+    let Ok(result) = timeout(limit, answer).await else {
         let late = started.elapsed().saturating_sub(limit);
         return if late > TIMER_LATE_MAX {
             Outcome::Inconclusive(format!("this node stalled for {} ms", late.as_millis()))
@@ -43,6 +56,22 @@ pub(super) async fn probe(service: &Service, fronts: &EndpointPorts) -> Outcome 
     match result {
         Ok((probed, location)) => Outcome::Found(probed, location),
         Err(error) => evaluate(&error),
+    }
+}
+
+/// A proxy lets a request hang whose container has just gone, and does not stop before that request has ended. It answers the next one
+/// at once. The pauses double, because an application that is overloaded must not get much more to do.
+async fn repeat(
+    check: &Check,
+    fronts: &EndpointPorts,
+    mut pause: Duration,
+) -> io::Result<(Probed, Option<Location>)> {
+    sleep(pause).await;
+    loop {
+        if let Ok(result) = timeout(pause, run(check, fronts)).await {
+            return result;
+        }
+        pause *= 2;
     }
 }
 
@@ -137,6 +166,36 @@ fn evaluate(error: &io::Error) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stead_proto::features::jobs::spec::{Job, JobTarget};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn a_request_that_hangs_in_a_proxy_is_repeated_and_closed_unless_the_page_is_always_slow() {
+        for (usual, is_repeated) in [(Duration::ZERO, true), (Duration::from_secs(1), false)] {
+            let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let check = Check::http(proxy.local_addr().unwrap().port(), "/");
+            let mut service = Service::new("shop".parse().unwrap(), check);
+            service.job = Some(Job { endpoint: "www".parse().unwrap(), target: JobTarget::Check });
+            service.timeout_ms = 4_000;
+            let serve = async {
+                let (mut hanging, _) = proxy.accept().await.unwrap();
+                let answer_the_next = async {
+                    let (mut next, _) = proxy.accept().await.unwrap();
+                    next.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n").await.unwrap();
+                    std::future::pending::<()>().await;
+                };
+                let mut request = Vec::new();
+                tokio::select! {
+                    _closed = hanging.read_to_end(&mut request) => {}
+                    () = answer_the_next => {}
+                }
+            };
+            let fronts = EndpointPorts::default();
+            let (outcome, ()) = tokio::join!(probe(&service, &fronts, usual), serve);
+            assert_eq!(matches!(outcome, Outcome::Found(Probed::Bad(_), _)), is_repeated, "{outcome:?}");
+        }
+    }
 
     #[test]
     fn local_resource_exhaustion_is_inconclusive() {

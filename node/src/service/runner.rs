@@ -56,6 +56,8 @@ pub(super) struct Runner {
     /// Replaces probes for a while if the service is healthy.
     passive: Option<PassiveCheck>,
     inconclusive: u8,
+    /// How long the last probe took.
+    took: Duration,
     visitors: Visitors,
     answer_times: AnswerTimes,
     /// When the probe began during which it was found to hang.
@@ -85,6 +87,7 @@ impl Runner {
             location: None,
             passive: None,
             inconclusive: 0,
+            took: Duration::MAX,
             visitors: Visitors::default(),
             answer_times: AnswerTimes::default(),
             hangs_since: None,
@@ -96,6 +99,7 @@ impl Runner {
         loop {
             let control = match self.step(next, &mut controls).await {
                 Step::Probed { started, outcome } => {
+                    self.took = started.elapsed();
                     self.take(outcome, started);
                     next = Instant::now().max(started + self.interval());
                     continue;
@@ -128,6 +132,7 @@ impl Runner {
     /// restart deadline passes, or the application hangs.
     async fn step(&mut self, next: Instant, controls: &mut mpsc::Receiver<Control>) -> Step {
         let (service, fronts, passive) = (self.service.clone(), self.fronts.clone(), self.passive.take());
+        let usual = self.took;
         let mut probing = pin!(async {
             sleep_until(next).await;
             let started = Instant::now();
@@ -137,7 +142,7 @@ impl Runner {
                 return Step::PassedPassively { started, passive };
             }
             let fronts = fronts.borrow().clone();
-            Step::Probed { started, outcome: probe(&service, &fronts).await }
+            Step::Probed { started, outcome: probe(&service, &fronts, usual).await }
         });
         let from = next.max(Instant::now());
         let mut suspicion =

@@ -182,6 +182,7 @@ impl Text {
                 ("every", quoted("1s")),
                 ("timeout", quoted("10s")),
                 ("rise", "1".into()),
+                ("fall", "1".into()),
             ];
             let name = self.name("service", domain);
             self.section(std::mem::take(&mut comment), &format!("service.{name}"), &keys);

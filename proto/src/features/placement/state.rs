@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 
 /// Until a drill has measured it.
 const PRICE_MS_ASSUMED: u32 = 30_000;
-/// Even the cheapest move ends open connections, and a restart takes some seconds.
-const PATIENCE_MS_MIN: u32 = 3_000;
+/// It takes so long to notice that somebody is at work.
+const PATIENCE_MS_MIN: u32 = 1_000;
 /// A server that has lost the endpoint so often within a day keeps failing.
 const LOSSES_MAX: usize = 3;
 
