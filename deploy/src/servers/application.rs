@@ -43,6 +43,11 @@ pub async fn open_sandbox(host: &Host, directories: &[&str]) -> Result<(), Remot
     host.run("configure the agent's unit", &script, drop_in.as_bytes(), SHORT).await.map(drop)
 }
 
+/// Adds the rules that ufw lacks, such as `443/tcp`.
+pub async fn open_ufw(host: &Host, rules: &[&str]) -> Result<(), RemoteError> {
+    host.run("open ports in ufw", &calling("open_ufw", rules), &[], SHORT).await.map(drop)
+}
+
 /// Installs these packages, unless the server has Docker with Compose.
 pub async fn install_docker(host: &Host, packages: &[&str]) -> Result<(), RemoteError> {
     let advice =
@@ -116,7 +121,7 @@ pub async fn make_network(host: &Host, name: &str) -> Result<(), RemoteError> {
         .map(drop)
 }
 
-/// Undoes [`write_override`], [`open_sandbox`] and [`mount_in_unit`].
+/// Undoes [`write_override`], [`open_sandbox`], [`open_ufw`] and [`mount_in_unit`].
 pub async fn remove_overrides(host: &Host, afterwards: Afterwards) -> Result<(), RemoteError> {
     let script =
         calling("remove_overrides", &[if afterwards == Afterwards::Start { "start" } else { "leave" }]);
@@ -144,6 +149,12 @@ mod tests {
     /// They note their arguments in the file `calls`. Docker has one container, of the project in `my shop`.
     const PROGRAMS: &str = r#"
         systemctl() { echo systemctl "$@" >> "$ROOT/calls"; [ "$1" != restart ] || ! grep -rqs broken "$ROOT/etc"; }
+        ufw() {
+            case $1 in
+            show) printf '%s\n' 'ufw allow 80/tcp' "ufw allow 7832:7834/udp comment 'stead'" ;;
+            *) echo ufw "$@" >> "$ROOT/calls" ;;
+            esac
+        }
         docker() {
             case $* in
             ps*) echo 17 ;;
@@ -169,6 +180,16 @@ mod tests {
         ));
         assert_eq!(server.read("passwd").unwrap(), "root");
         assert_eq!(server.read("override").unwrap(), "new\n");
+    }
+
+    #[test]
+    fn ufw_gets_only_the_rules_that_it_lacks_and_loses_only_those_of_stead() {
+        let server = SampleServer::with(&[]);
+        assert!(succeeds(&server, "open_ufw 80/tcp 443/tcp 7832:7834/udp; close_ufw"));
+        assert_eq!(
+            server.read("calls").unwrap(),
+            "ufw allow 443/tcp comment stead\nufw delete allow 7832:7834/udp\n"
+        );
     }
 
     #[test]

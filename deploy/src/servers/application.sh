@@ -28,7 +28,7 @@ is_system() {
     case $1 in
     / | /etc | /home | /root | /usr | /var | /var/lib | /var/lib/docker | /var/lib/docker/containers | /var/lib/docker/volumes) ;;
     /dev | /dev/* | /proc* | /sys | /sys/* | /run | /run/* | /var/run* | /tmp | /tmp/* | /var/log* | /lib/* | /usr/lib/*) ;;
-    /usr/share/* | /usr/bin/* | /etc/localtime | /etc/timezone | /etc/hosts | /etc/passwd | /etc/group | /etc/ssl/certs*) ;;
+    /bin/* | /sbin/* | /usr/sbin/* | /usr/share/* | /usr/bin/* | /etc/localtime | /etc/timezone | /etc/hosts | /etc/passwd | /etc/group | /etc/ssl/certs*) ;;
     *) return 1 ;;
     esac
 }
@@ -37,6 +37,11 @@ is_system() {
 open=$(find /proc -mindepth 3 -maxdepth 3 -path '/proc/[0-9]*/fd/*' -type l -perm -u+w -exec stat -L -c '%F %d:%i' {} + 2> /dev/null |
     sed -n 's/^regular .*file //p' | sort -u | tr '\n' ' ')
 described=$newline
+
+# Prints 1 for a directory that has code.
+has_code() {
+    find "$1" -mindepth 1 -maxdepth 1 \( -name '*.php' -o -name '*.py' -o -name package.json -o -name Gemfile -o -name .git -o -name pyvenv.cfg \) -printf 1 -quit
+}
 
 # A directory's owner, size and kind; its SQLite databases; files that only their own program can copy; and certbot's certificates.
 describe() {
@@ -47,7 +52,7 @@ describe() {
     fi
     if [ -z "$1" ] || is_system "$1" || is_system "$2"; then return; fi
     [ "$1" = "$2" ] || say link "$2" "$1"
-    code=$(find "$1" -mindepth 1 -maxdepth 1 \( -name '*.php' -o -name '*.py' -o -name package.json -o -name Gemfile -o -name .git \) -printf 1 -quit)
+    code=$(has_code "$1")
     find_paths "$1" -xdev -name '.stead-*' -prune -o -printf '%y %U %k %D:%i %p\0' | OPEN=$open awk '
         BEGIN { OFS = "\t"; for (n = split(ENVIRON["OPEN"], all, " "); n > 0; n--) is_open[all[n]] = 1 }
         NR == 1 { type = $1; owner = $2 }
@@ -106,8 +111,34 @@ host_names() {
 
 uses() {
     [ -e "$2" ] && ! is_system "$2" || return 0
+    # A language that a user has installed, such as ~/.nvm, works only as a whole.
+    for parent in $homes; do
+        case $2 in "$parent"/.*/*) tools=${2#"$parent"/} ;; *) continue ;; esac
+        describe "$parent/${tools%%/*}"
+        say tools "$1" "$parent/${tools%%/*}"
+    done
+    ! is_system "$(realpath -e -- "$2")" || return 0
     say uses "$1" "$2"
     describe "$2"
+}
+
+# What lies beside the paths that something names in this directory.
+describe_parts() {
+    case $described in *"$newline$1/"*) ;; *) return ;; esac
+    [ -z "$(has_code "$1")" ] || return
+    for part in $(find_paths "$1" -mindepth 1 -maxdepth 1 -xdev -type d ! -empty ! -name '.*' -print0); do
+        decode "$part"
+        (describe_parts "$decoded")
+        (describe "$decoded")
+    done
+}
+
+# Usage: directories_in PARENT… Leaves out those of the system, of Docker and of the provider.
+directories_in() {
+    find_paths "$@" -mindepth 1 -maxdepth 1 -type d ! -empty ! -name '.*' -regextype posix-extended \
+        ! -regex '.*/(lost[+]found|snap|containerd|cni|stead|digitalocean|google|aws|amazon|microsoft)' \
+        ! -regex '/(bin|boot|dev|efi|etc|home|lib[^/]*|media|mnt|opt|proc|root|run|sbin|srv|sys|tmp|usr|var)' \
+        ! -regex '/usr/local/(bin|etc|include|lib|sbin|share|src|share/(ca-certificates|fonts|man))' -print0
 }
 
 # shellcheck source=/dev/null
@@ -120,7 +151,15 @@ ss -Hlntup | KNOWN=$(ss -Hlntu | awk '{ printf "%s/%s ", $1, $5 }') awk '
     index(" " ENVIRON["KNOWN"], " " $1 "/" $5 " ") { pid = match($0, /",pid=[0-9]+/) ? substr($0, RSTART + 6, RLENGTH - 6) : 0; print $1 "\t" $5 "\t" pid }' |
     while IFS=$tab read -r protocol at pid; do
         say listener "$protocol" "${at%:*}" "${at##*:}" "$(grep -so '[^/]*[.]service' "/proc/$pid/cgroup" | tail -n 1)"
+        program=$(cat "/proc/$pid/comm" 2> /dev/null)
+        if [ "$protocol" = tcp ] && [ "${program#ssh}" = "$program" ] && grep -Eqs '/(session|tmux)-[^/]*[.]scope$' "/proc/$pid/cgroup"; then
+            say stray "${at##*:}" "$program"
+        fi
     done
+if rules=$(ufw status verbose 2> /dev/null) && printf '%s\n' "$rules" | grep -Eq '^Default: (deny|reject) [(]incoming'; then
+    say ufw ''
+    printf '%s\n' "$rules" | grep -E ' (ALLOW|LIMIT) IN ' | cut -d ' ' -f 1 | tag ufw
+fi
 
 if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
     say docker "$root"
@@ -133,8 +172,9 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
         image=$(docker container inspect --format '{{.Config.Image}}' "$id")
         say image "$image" "$(docker image inspect --format '{{.Id}}' "$image" 2> /dev/null)"
         say program "$(docker container inspect --format '{{.Name}}' "$id")" "$(cat "/proc/$(docker container inspect --format '{{.State.Pid}}' "$id")/comm" 2> /dev/null)"
+        docker top "$id" -o pid,comm 2> /dev/null | awk 'NR > 1 { print $2 }' | sort -u | tag process "$(docker container inspect --format '{{.Name}}' "$id")"
         docker diff "$id" | sed -n 's/^A //p' | sort |
-            grep -Ev '^/(dev|etc|run|tmp|root/[.].*|(usr/)?sbin/docker-init|var/(cache|lib/(nginx|php)|lock|log|run|tmp))(/|$)|/(__pycache__|[.]?cache|logs?|tmp)(/|$)|[.](log|pid|sock)$' |
+            grep -Ev '^/(config(/caddy.*)?$|dev|etc|run|tmp|root/[.].*|(usr/)?sbin/docker-init|var/(cache|lib/(nginx|php)|lock|log|run|tmp))(/|$)|/(__pycache__|[.]?cache|logs?|tmp)(/|$)|[.](log|pid|sock)$' |
             head -n 200 | tag layer "$(docker container inspect --format '{{.Name}}' "$id")"
         for source in $(docker container inspect --format '{{range .Mounts}}{{println .Source}}{{end}}' "$id"); do
             if is_system "$source"; then say system-path "$source"; continue; fi
@@ -169,13 +209,25 @@ own_sockets() {
     done
 }
 
-# What cannot become a job: sockets that start a service for each connection, and the units of users that run without a login.
+# Sockets that start a service for each connection cannot become jobs.
 grep -ERils --include '*.socket' '^Accept *= *(yes|true|on|1)' /etc/systemd/system/sockets.target.wants | while read -r link; do
     [ ! -f "/etc/systemd/system/${link##*/}" ] || say other-unit "${link##*/}" systemd
 done
-getent passwd | while IFS=: read -r user _ _ _ _ home _; do
+homes=/root
+for line in $(getent passwd); do
+    IFS=: read -r user _ uid _ _ home shell <<END
+$line
+END
+    case $shell in */nologin | */false) is_person=0 ;; *) is_person=$((uid >= 1000 && uid < 60000)) ;; esac
+    say account "$user" "$uid" "$is_person" "$home"
+    if [ "${home%/*}" = /home ] && [ -d "$home" ]; then homes=$homes$newline$home; fi
     [ -e "/var/lib/systemd/linger/$user" ] || continue
     for link in $(find_paths "$home/.config/systemd/user" -maxdepth 2 -path '*.wants/*' -type l -printf '%f\0'); do say other-unit "$link" "$user"; done
+    for path in $(find "$home/.config/systemd/user" -maxdepth 1 -type f -name '*.service' -exec grep -EIh '^(ExecStart|WorkingDirectory|EnvironmentFile) *=' {} + 2> /dev/null |
+        tr -s ' =' '[\n*]' | sed 's/^-//' | grep -E '^(%h)?/'); do
+        case $path in %h/*) path=$home${path#%h} ;; esac
+        is_packaged "$path" || uses "user@$uid.service" "$path"
+    done
 done
 
 for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
@@ -215,16 +267,29 @@ done
 for package in $(apt-mark showmanual 2> /dev/null); do
     for path in "/etc/$package" "/etc/$package.conf" "/etc/default/$package"; do [ ! -e "$path" ] || say settings "$package" "$path"; done
 done
-for path in $(find_paths /srv /opt /var/www -mindepth 1 -maxdepth 1 -type d ! -empty ! -name containerd -print0
+# shellcheck disable=SC2086 # Each line is a directory.
+for path in $(directories_in /srv /opt /var/www $homes / /mnt /media /usr/local /usr/local/etc /usr/local/lib /usr/local/share
     # Each Caddy writes its other files by itself.
     find_paths /var/lib/caddy/.local/share/caddy/certificates -maxdepth 0 -print0
     find_paths /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \
-        -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2|caddy)[^/]*' -prune \
+        -regex '/var/lib/(apt|docker|containerd|mysql|mariadb|postgresql|systemd|nginx|stead|chrony|ntp|postfix|exim4|polkit|snapd|landscape|tpm|fwupd|unbound|bind|colord|dhcpcd|apache2|caddy|update-notifier)[^/]*' -prune \
         -o -type d ! -uid 0 -print0 -prune); do
     decode "$path"
     path=$decoded
+    (describe_parts "$path")
     describe "$path"
     say found "$path"
+done
+# Single files: the operator's programs, his rules for sudo, and passwords such as those in ~/.pgpass.
+# shellcheck disable=SC2086 # Each line is a directory.
+for path in $(find_paths /usr/local/bin /usr/local/sbin -maxdepth 1 -type f ! -name 'stead*' -print0
+    find_paths /etc/sudoers.d -maxdepth 1 -type f ! -name README ! -name '*cloud*' ! -name '*google*' -print0
+    find_paths $homes -maxdepth 1 -type f -name '.*' -perm 600 ! -name '*hist*' ! -name '*hst*' ! -name .viminfo ! -name .Xauthority ! -name .rnd ! -name '*.sw?' -print0); do
+    decode "$path"
+    say file "$decoded"
+done
+for path in /usr/local/cpanel /opt/psa /usr/local/hestia /usr/local/directadmin /usr/local/CyberCP /usr/bin/clpctl /www/server/panel /data/coolify /etc/dokploy /captain; do
+    [ ! -e "$path" ] || say panel "$path"
 done
 # shellcheck disable=SC2044 # stead has chosen these names.
 for file in $(find /etc/stead/certificates -maxdepth 2 -name "$STANDS_IN_FOR" 2> /dev/null); do say stand-in "${file%/*}" "$(cat "$file")"; done

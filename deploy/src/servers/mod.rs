@@ -4,11 +4,11 @@
 //! hosts and sudo therefore work as usual, and the server needs only a shell.
 //!
 //! **Invariant.** Every step is idempotent, so a deployment can be interrupted at any point and run again.
-//! Files are written atomically. No secret leaves a server: its key is generated there, and only the public
-//! key is read.
+//! Files are written atomically. A server's key is generated there, and only the public key is read.
 //!
 //! Deliberately absent: the mesh's genesis, site and operators. The CLI decides those.
 
+pub mod accounts;
 pub mod application;
 pub mod dependents;
 pub mod leaving;

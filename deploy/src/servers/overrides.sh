@@ -23,6 +23,19 @@ open_sandbox() {
     cat > "$sandbox_file"
 }
 
+# Usage: open_ufw RULE… The comment tells `close_ufw` which rules are stead's.
+open_ufw() {
+    for rule; do
+        ufw show added | grep -Eq "^ufw allow $rule( |\$)" || quietly ufw allow "$rule" comment stead
+    done
+}
+
+close_ufw() {
+    for rule in $(ufw show added 2> /dev/null | sed -n "s/^ufw allow \([^ ]*\) comment 'stead'\$/\1/p"); do
+        quietly ufw delete allow "$rule"
+    done
+}
+
 # Usage: install_docker PACKAGE…
 install_docker() {
     export DEBIAN_FRONTEND=noninteractive
@@ -118,6 +131,7 @@ remove_overrides() {
         fi
     done
     remove_drop_ins
+    close_ufw
     if command -v docker > /dev/null; then
         (remove_from_projects "$1") || exit
         rmdir "$ROOT"/var/lib/stead-containers/*/conf.d 2> /dev/null || true

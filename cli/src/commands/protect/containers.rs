@@ -15,6 +15,9 @@ use stead_proto::site::values::{is_within, parent_of};
 const SYSTEM_MOUNTS: &str =
     "/dev /proc /sys /run /var/run /tmp /var/log /lib /usr /etc/localtime /etc/timezone";
 
+/// The processes of database servers.
+const SERVERS: [&str; 4] = ["postgres", "postmaster", "mariadbd", "mysqld"];
+
 /// One service of a project.
 struct Part<'a> {
     project: &'a Project,
@@ -81,7 +84,12 @@ fn add_project(
         let container = survey.containers_of(project, name).max_by_key(|container| container.is_running());
         // One without a container, among others that have one, is of a profile that is not in use.
         if container.is_some() || survey.containers.is_empty() {
-            parts.push(Part { project, config, name, service, container, kind: kind_of(service, container) });
+            let mut kind = kind_of(service, container);
+            // A container for dumps is often built on the database's image.
+            if matches!(kind, Kind::Database(_)) && container.is_some_and(|it| lacks_server(survey, it)) {
+                kind = Kind::Application;
+            }
+            parts.push(Part { project, config, name, service, container, kind });
         }
     }
     // A store's volume is its own, also if a service for backups mounts it.
@@ -371,6 +379,12 @@ impl Part<'_> {
         };
         self.service.volumes.iter().filter_map(|mount| Some((mount, path_of(mount)?))).collect()
     }
+}
+
+/// Whether it is known that no database server runs in it.
+fn lacks_server(survey: &Survey, container: &Container) -> bool {
+    let processes = survey.processes.get(container.name());
+    processes.is_some_and(|all| !SERVERS.iter().any(|server| all.contains(*server)))
 }
 
 pub(super) fn volume_path(survey: &Survey, volume: &str) -> String {

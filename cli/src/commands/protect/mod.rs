@@ -15,11 +15,13 @@ mod images;
 mod native;
 mod output;
 mod overrides;
+mod people;
 mod plan;
 mod preparation;
 mod questions;
 mod redis;
 mod replacement;
+mod rest;
 mod runner;
 mod sharing;
 mod signed;
@@ -115,6 +117,9 @@ pub(super) struct ProtectArgs {
     /// A Compose service or a unit whose data the site can lose, such as a Redis
     #[arg(long = "cache", value_name = "SERVICE")]
     caches: Vec<String>,
+    /// A row of the plan that shall not be copied, such as a directory of old backups
+    #[arg(long = "leave-out", value_name = "PATH")]
+    left_out: Vec<String>,
     /// Go on although some data is not covered
     #[arg(long)]
     allow_uncovered_data: bool,
@@ -248,7 +253,7 @@ fn check(
     survey: &Survey,
     standby: Option<&Server>,
 ) -> Result<Exit, Failure> {
-    let plan = plan_for(survey, standby.map(|standby| &standby.survey), &args.caches);
+    let plan = plan_without(&args.left_out, survey, standby.map(|standby| &standby.survey), &args.caches);
     output.document(&Shown::of(&args.server, &plan, survey), Shown::render)?;
     Ok(if plan.uncovered().next().is_none() && plan.obstacles.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
@@ -278,6 +283,10 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
 }
 
 fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
+    plan_without(&[], survey, standby, caches)
+}
+
+fn plan_without(left_out: &[String], survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
     let routes =
         [survey.routes.clone(), standby.map(|standby| standby.routes.clone()).unwrap_or_default()].concat();
     let draft = |is_cold: bool| {
@@ -291,7 +300,11 @@ fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Pla
     let will_have_jobs = survey.containers.is_empty() && !survey.projects.is_empty();
     let mut plan = draft(will_have_jobs || draft(false).front().is_some());
     plan.add_certificates(survey);
+    left_out.iter().for_each(|path| plan.leave_out(path));
     plan.finish();
+    plan.obstacles.extend(survey.panel.iter().map(|path| {
+        format!("{path} belongs to a control panel, which stead cannot run on two servers. Move the site to a server without one.")
+    }));
     let unknown = caches
         .iter()
         .filter(|cache| plan.places.iter().all(|place| ![&place.user, &place.path].contains(cache)));
@@ -374,13 +387,13 @@ async fn site_file(
             "this machine has a mesh, but no {shown}. Name its file with --site, or choose another --out"
         )));
     }
-    let plan = plan_for(&first.survey, Some(&standby.survey), &args.caches);
+    let plan = plan_without(&args.left_out, &first.survey, Some(&standby.survey), &args.caches);
     note(&Shown::of(first.name.as_str(), &plan, &first.survey).render());
     let token = path.with_file_name(TOKEN_FILE);
     let refusal = if !plan.obstacles.is_empty() {
         Some("the server cannot be protected as it is".into())
     } else if plan.uncovered().next().is_some() && !args.allow_uncovered_data {
-        Some("some data is not covered. To go on without it, add --allow-uncovered-data".into())
+        Some("some data is not covered. To go on without it, add --leave-out for each row, or --allow-uncovered-data".into())
     } else {
         (!token.is_file()).then(|| format!("save the token of your DNS service as {}", token.display()))
     };
@@ -396,7 +409,9 @@ async fn site_file(
     let parse = |choices: &_| {
         SiteFile::parse(&shown.to_string(), &site_text::write(&plan, choices)).map_err(Failure::Problems)
     };
-    choices.reload = questions::reload(&Managed::all(&first.survey, &parse(&choices)?.site));
+    let draft = parse(&choices)?.site;
+    choices.reload = questions::reload(&Managed::all(&first.survey, &draft));
+    questions::find_cnames(&mut choices, &draft).await;
     let file = parse(&choices)?;
     if site_text::ordered(&plan, &choices).count() < plan.certificates.len() {
         warn(&format!(

@@ -1,42 +1,37 @@
 //! Adds what runs outside containers to the plan: units, packages, and their directories.
 
-use super::plan::{Fate, Job, Plan, Purpose};
+use super::plan::{Fate, Job, Plan};
 use super::survey::{Survey, Unit};
-use super::{cron, redis};
+use super::{cron, people, redis, rest};
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
-use stead_proto::site::values::{is_plain_path, is_within};
+use stead_proto::site::values::is_plain_path;
 
 const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
 /// Beginnings of the names of units that every server has for itself.
 const SYSTEM_UNITS: &str = "systemd- dbus ssh cron getty@ serial-getty@ console-getty container-getty@ user@ docker containerd rsyslog atd \
     fail2ban crowdsec ufw firewalld postfix exim4 chrony ntp unattended- qemu- cloud- droplet- do-agent snap polkit udisks multipathd irqbalance \
     networkd- NetworkManager ModemManager ifup@ dhcpcd unbound dnsmasq tailscaled wg-quick@ packagekit auditd acpid haveged uuidd smartmontools \
-    mdmonitor open-vm-tools vgauth amazon-ssm google- apache-htcacheclean memcached";
+    mdmonitor open-vm-tools vgauth amazon-ssm google- apache-htcacheclean memcached fwupd upower walinuxagent";
 const REDIS_UNITS: &str = "redis valkey";
 const STORE_UNITS: &str =
     "mongod rabbitmq elasticsearch opensearch meilisearch influx clickhouse couchdb minio dovecot";
 /// Beginnings of the names of packages that fit only their own machine, or that stead installs itself.
 const SYSTEM_PACKAGES: &str = "linux- grub shim- firmware- cloud- qemu- open-vm- initramfs intel-micro amd64-micro efibootmgr ifupdown \
-    netplan systemd ubuntu- hc-utils droplet- do-agent tailscale ufw docker containerd stead nftables restic";
+    netplan systemd ubuntu- hc-utils droplet- do-agent tailscale ufw docker containerd stead nftables restic chrony ntp google- amazon-ssm \
+    walinuxagent";
 
 /// `standby` is unknown in a check.
 pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, caches: &[String]) {
     // What becomes of Redis depends on the application.
     let (redis, others): (Vec<_>, Vec<_>) =
         survey.units.iter().partition(|unit| begins_with_any(&unit.name, REDIS_UNITS));
-    for unit in others.into_iter().chain(redis) {
-        add_unit(plan, survey, unit, caches);
-    }
-    for (name, user) in &survey.other_units {
-        let why = if user == "systemd" {
-            "stead cannot move a socket with Accept=yes. Make it a service in /etc/systemd/system"
-        } else {
-            "it is a unit of `systemctl --user`. Set it up on the standby, and make it a job: see docs/jobs.md"
-        };
-        plan.leave(name, user, why);
-    }
-    for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
+    others.into_iter().for_each(|unit| add_unit(plan, survey, unit, caches));
+    people::add(plan, survey, standby);
+    redis.into_iter().for_each(|unit| add_unit(plan, survey, unit, caches));
+    for listener in
+        survey.listeners.iter().filter(|listener| listener.is_public && !survey.is_closed(listener))
+    {
         match (listener.is_tcp, listener.port, listener.unit.as_str()) {
             (true, port, "ssh.service" | "sshd.service") => plan.ssh_port = Some(port),
             // Their ports come from the Compose files.
@@ -48,6 +43,9 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
                 plan.open.insert(format!("{port}{}", if is_tcp { "" } else { "/udp" }));
             }
         }
+    }
+    if survey.ufw.is_some() || standby.is_some_and(|standby| standby.ufw.is_some()) {
+        plan.notes.push("stead will add rules to ufw for its own UDP ports 7832 to 7834, and on the standby for the site's ports.".into());
     }
     plan.names.extend(survey.names.iter().cloned());
     let has_programs = !plan.release.units.is_empty();
@@ -62,7 +60,7 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
             .filter(|package| !begins_with_any(package, SYSTEM_PACKAGES))
             .cloned(),
     );
-    add_found(plan, survey);
+    rest::add(plan, survey);
     for (package, path) in &survey.settings {
         let is_used =
             plan.release.packages.contains(package) || plan.places.iter().any(|place| place.user == *package);
@@ -143,10 +141,7 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
         }
     }
     plan.release.units.extend([unit.name.clone(), unit.started.clone()]);
-    for (_, path) in survey.uses.iter().filter(|(user, _)| user == name) {
-        let is_of_root = survey.places.get(survey.real(path)).is_none_or(|facts| facts.owner == 0);
-        plan.add_path(survey, path, stem, if is_of_root { Purpose::Settings } else { Purpose::Data });
-    }
+    plan.add_paths_of(survey, name, stem);
 }
 
 fn add_redis(plan: &mut Plan, survey: &Survey, unit: &str, name: &str) {
@@ -165,45 +160,6 @@ fn add_redis(plan: &mut Plan, survey: &Survey, unit: &str, name: &str) {
         plan.jobs.push(Job { name: product.into(), target: job, rank: 0 });
     } else {
         plan.add(unit, name, fate);
-    }
-}
-
-/// Directories that no unit names. Those of a user other than root are an application's.
-fn add_found(plan: &mut Plan, survey: &Survey) {
-    for path in &survey.found {
-        let (real, user) = (
-            survey.real(path),
-            path.split('/').find(|part| !["", "var", "lib", "srv", "opt"].contains(part)).unwrap_or_default(),
-        );
-        let Some(facts) = survey.places.get(real) else { continue };
-        let is_known = plan.places.iter().any(|place| {
-            let is_whole = place.fate != Fate::Release || facts.owner == 0 || place.path == real;
-            (is_whole && is_within(real, &place.path))
-                || (is_within(&place.path, real) && facts.owner == 0 && !facts.has_code)
-        });
-        let is_of_store = plan.places.iter().any(|place| {
-            !place.fate.is_backed_up() && place.path.ends_with(".service") && place.user.starts_with(user)
-        });
-        if is_known || is_of_store || (facts.files == 0 && plan.release.units.is_empty()) {
-            continue;
-        }
-        if facts.owner == 0 {
-            plan.leave(
-                real,
-                "",
-                "nothing that runs names it. If the site needs it, add it to [release] or [files]",
-            );
-        } else if real.starts_with("/var/lib/") && real.ends_with("/cache") {
-            plan.add(real, user, Fate::Cache);
-        } else {
-            plan.add_path(survey, path, user, Purpose::Data);
-        }
-    }
-    if let Some(sessions) = &survey.sessions {
-        plan.add(sessions, "php", Fate::Cache);
-        plan.notes.push(
-            "PHP keeps sessions in files, so visitors who have one must log in again after a move.".into(),
-        );
     }
 }
 

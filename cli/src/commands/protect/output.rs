@@ -49,6 +49,7 @@ word_enums! {
         Directory = "directory",
         Release = "release",
         Cache = "cache",
+        LeftOut = "left-out",
         Uncovered = "uncovered",
     }
 }
@@ -85,6 +86,7 @@ impl Shown {
                 Fate::Directory { .. } | Fate::Mirror { .. } => (Coverage::Directory, None),
                 Fate::Release => (Coverage::Release, None),
                 Fate::Cache => (Coverage::Cache, None),
+                Fate::LeftOut => (Coverage::LeftOut, None),
                 Fate::Uncovered(why) => (Coverage::Uncovered, Some(why.clone())),
             };
             let bytes = survey.places.get(&place.path).map(|facts| facts.kb.saturating_mul(1_024));
@@ -113,6 +115,7 @@ impl Shown {
                 Coverage::Redis => "follows as it is saved; backed up",
                 Coverage::Release => "copied by `stead sync`",
                 Coverage::Cache => "a cache; not copied",
+                Coverage::LeftOut => "left out, as you have said",
                 Coverage::Uncovered => "NOT COVERED",
             };
             table.row([

@@ -6,12 +6,12 @@
 use super::certbot::Served;
 use super::sharing;
 use super::survey::{Lineage, Survey};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::features::database::spec::{Engine, Installation};
 use stead_proto::features::files::spec::{Owners, overlaps_system};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
-use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX};
+use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX, RELEASE_NAMES_MAX};
 use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
 /// Outside containers, Caddy runs on both servers, and each may renew a certificate.
@@ -20,6 +20,8 @@ const OF_CADDY: &str = "/var/lib/caddy";
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) places: Vec<Place>,
+    /// The paths that lead to a place by a link.
+    pub(super) links: BTreeMap<String, String>,
     /// How the next directories keep their owners, if they can be mirrors: only if their application is stopped on the standby.
     pub(super) mirrors: Option<Owners>,
     /// What runs only on the holder.
@@ -76,6 +78,8 @@ pub(super) enum Fate {
     Release,
     /// The site can lose it.
     Cache,
+    /// The operator has said that it shall not be copied.
+    LeftOut,
     /// With the reason.
     Uncovered(String),
 }
@@ -113,6 +117,21 @@ impl Plan {
         self.add(path, user, Fate::Uncovered(why.into()));
     }
 
+    /// A site that fails over without its database would have two.
+    pub(super) fn leave_out(&mut self, path: &str) {
+        let path = path.trim_end_matches('/');
+        match self.places.iter_mut().find(|place| place.path == path) {
+            Some(Place { fate: Fate::Database(_) | Fate::Redis { .. }, .. }) => {
+                self.obstacles
+                    .push(format!("--leave-out names {path}, which is a database. For Redis, use --cache."));
+            }
+            Some(place) => place.fate = Fate::LeftOut,
+            None => self
+                .obstacles
+                .push(format!("--leave-out names {path}, which is not in the first column above.")),
+        }
+    }
+
     /// For a port of a job. Only TCP is forwarded.
     pub(super) fn add_udp_port(&mut self, port: u16, user: &str) {
         if self.open.insert(format!("{port}/udp")) {
@@ -122,11 +141,22 @@ impl Plan {
         }
     }
 
+    /// Adds those that a unit names. `user` stands beside them in the plan.
+    pub(super) fn add_paths_of(&mut self, survey: &Survey, unit: &str, user: &str) {
+        for (_, path) in survey.uses.iter().filter(|(by, _)| by == unit) {
+            let is_of_root = survey.places.get(survey.real(path)).is_none_or(|facts| facts.owner == 0);
+            self.add_path(survey, path, user, if is_of_root { Purpose::Settings } else { Purpose::Data });
+        }
+        for (_, path) in survey.tools.iter().filter(|(by, _)| by == unit) {
+            self.add_path(survey, path, user, Purpose::Settings);
+        }
+    }
+
     /// Adds a file or a directory, with the data in it.
     pub(super) fn add_path(&mut self, survey: &Survey, path: &str, user: &str, purpose: Purpose) {
         let (named, path) = (path, survey.real(path));
-        if named != path && self.places.iter().all(|place| !is_within(named, &place.path)) {
-            self.notes.push(format!("{named} leads to {path} by a link. Make the same link on the standby."));
+        if named != path {
+            self.links.insert(named.into(), path.into());
         }
         let facts = survey.places.get(path).copied();
         let is_file = facts.map_or(path.rsplit('/').next().is_some_and(|name| name.contains('.')), |facts| {
@@ -225,7 +255,7 @@ impl Plan {
             Fate::Directory { .. } | Fate::Mirror { .. } => !is_below(&place.path, &directories),
             Fate::Sqlite { .. } => !is_below(&place.path, &mirrors),
             Fate::Release => !is_below(&place.path, &directories) && !is_below(&place.path, &releases),
-            Fate::Database(_) | Fate::Redis { .. } | Fate::Cache | Fate::Uncovered(_) => true,
+            Fate::Database(_) | Fate::Redis { .. } | Fate::Cache | Fate::LeftOut | Fate::Uncovered(_) => true,
         });
         self.places.sort_by_key(|place| place.fate.order());
         let (mut engines, mut count) = (Vec::new(), 0);
@@ -247,7 +277,17 @@ impl Plan {
                 count += 1;
             }
         }
+        for place in
+            self.places.iter_mut().filter(|place| place.fate == Fate::Release).skip(RELEASE_NAMES_MAX)
+        {
+            place.fate = Fate::Uncovered(format!("a release has at most {RELEASE_NAMES_MAX} paths"));
+        }
         self.places.sort_by_key(|place| place.fate.order());
+        for (named, path) in
+            self.links.iter().filter(|(named, _)| !is_below(named, &releases) && !is_below(named, &mirrors))
+        {
+            self.notes.push(format!("{named} leads to {path} by a link. Make the same link on the standby."));
+        }
         if !mirrors.is_empty() {
             self.notes.push("If a server is lost, so are the last seconds of each mirror: usually up to 10, and more during a backup or for a large, busy store. `stead status` says how many. For a snapshot, stead may pause the application for up to 250 ms.".into());
         }
@@ -298,7 +338,7 @@ impl Fate {
             Self::Sqlite { .. } | Self::Redis { .. } => 1,
             Self::Directory { .. } | Self::Mirror { .. } => 2,
             Self::Release => 3,
-            Self::Cache => 4,
+            Self::Cache | Self::LeftOut => 4,
             Self::Uncovered(_) => 5,
         }
     }

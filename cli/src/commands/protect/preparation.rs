@@ -1,13 +1,15 @@
-//! What `stead protect` prepares on the servers by ssh: the agent's sandbox, Docker, volumes, networks, and the mounts of certificates.
+//! What `stead protect` prepares on the servers by ssh: the agent's sandbox, accounts, ufw, Docker, volumes, networks, and the mounts of certificates.
 
 use super::certbot::Served;
 use super::containers::volume_path;
 use super::overrides::Managed;
+use super::people;
 use super::signed::{names_directory, names_stand_in};
 use super::steps::Steps;
 use crate::commands::shared::setup::Goal;
 use crate::progress;
 use std::collections::{BTreeMap, BTreeSet};
+use stead_deploy::servers::accounts::{self, Logins};
 use stead_deploy::servers::{RemoteError, application};
 use stead_proto::features::database::spec::Engine;
 use stead_proto::features::jobs::spec::JobTarget;
@@ -15,18 +17,50 @@ use stead_proto::site::values::{is_plain_path, is_within};
 
 /// The agent's sandbox makes these read-only.
 const READ_ONLY: [&str; 4] = ["/home", "/root", "/etc", "/usr"];
+const MESH_PORTS: &str = "7832:7834/udp";
 /// Those of Debian, of Ubuntu and of Docker's own source.
 const DOCKER_PACKAGES: &str = "docker.io docker-cli docker-compose docker-compose-v2 docker-buildx containerd \
     docker-ce docker-ce-cli docker-compose-plugin docker-buildx-plugin containerd.io";
 
 impl Steps<'_> {
     pub(super) async fn prepare_for_agents(&self) -> Result<(), RemoteError> {
+        // The accounts need Docker's group, and the sandbox needs their homes.
+        self.install_docker().await?;
+        self.copy_accounts().await?;
+        self.open_ufw().await?;
         let directories = Vec::from_iter(self.sandboxed());
         for server in [self.first, self.standby] {
             if !directories.is_empty() && (self.goal == Goal::Protect || !server.runs_stead) {
                 application::open_sandbox(&server.host, &directories).await?;
             }
         }
+        Ok(())
+    }
+
+    /// By the time that a standby is replaced, the holder may have the keys of an intruder.
+    async fn copy_accounts(&self) -> Result<(), RemoteError> {
+        let users = Vec::from_iter(people::of(&self.first.survey).map(|account| account.name.as_str()));
+        if users.is_empty() || self.standby.runs_stead {
+            return Ok(());
+        }
+        let logins = if self.goal == Goal::Protect { Logins::With } else { Logins::Without };
+        accounts::copy(&self.first.host, &self.standby.host, &users, logins).await
+    }
+
+    async fn open_ufw(&self) -> Result<(), RemoteError> {
+        if self.first.survey.ufw.is_some() {
+            application::open_ufw(&self.first.host, &[MESH_PORTS]).await?;
+        }
+        if self.standby.survey.ufw.is_some() {
+            let ports = self.site().endpoints.values().flat_map(|spec| &spec.ports);
+            let of_site = Vec::from_iter(ports.map(|port| format!("{port}/tcp")));
+            let rules = Vec::from_iter(of_site.iter().map(String::as_str).chain([MESH_PORTS]));
+            application::open_ufw(&self.standby.host, &rules).await?;
+        }
+        Ok(())
+    }
+
+    async fn install_docker(&self) -> Result<(), RemoteError> {
         if self.projects().is_empty() {
             return Ok(());
         }

@@ -6,12 +6,15 @@ use super::plan::Plan;
 use super::site_text::Choices;
 use crate::exit::Failure;
 use crate::output::{note, warn};
+use crate::progress;
 use crate::site_file::{SiteFile, toml_text};
 use crate::words::terminal_safe;
 use std::io::IsTerminal as _;
 use stead_deploy::servers::ssh::quoted;
+use stead_node::dns::{LookupError, NameServers};
+use stead_proto::site::Site;
 
-/// Without `addresses` and `reload`.
+/// Without `addresses`, `cnames` and `reload`.
 pub(super) async fn choices(
     args: &ProtectArgs,
     plan: &Plan,
@@ -51,6 +54,7 @@ pub(super) async fn choices(
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
     Ok(Choices {
         statuses: Default::default(),
+        cnames: Default::default(),
         servers,
         addresses: [].into(),
         domains,
@@ -60,6 +64,20 @@ pub(super) async fn choices(
         webhook: webhook(args).await?,
         reload: Vec::new(),
     })
+}
+
+/// stead leaves a CNAME record alone, so such a name cannot be the main one. If no name server answers, `stead deploy` says so.
+pub(super) async fn find_cnames(choices: &mut Choices, draft: &Site) {
+    let Some((dns, _)) = draft.endpoints.values().find_map(|spec| spec.domain()) else { return };
+    let (dns, mut names) = (dns.clone(), choices.domains.clone());
+    let look_up = move || {
+        let servers = NameServers::find(&dns).ok()?;
+        names.retain(|name| matches!(servers.query_records(name), Err(LookupError::HostIsAlias(_))));
+        Some(names)
+    };
+    let found = progress::during("asking the name servers", tokio::task::spawn_blocking(look_up)).await;
+    choices.cnames.extend(found.ok().flatten().into_iter().flatten());
+    choices.domains.sort_by_key(|name| choices.cnames.contains(name));
 }
 
 /// The one question that may stay without an answer.

@@ -29,6 +29,8 @@ pub(super) struct Choices {
     pub(super) addresses: BTreeMap<Name, IpAddr>,
     /// The main one first.
     pub(super) domains: Vec<String>,
+    /// Those of them that have a CNAME record.
+    pub(super) cnames: BTreeSet<String>,
     /// The status of each one's front page today, as far as that is known.
     pub(super) statuses: BTreeMap<String, u16>,
     pub(super) dns: String,
@@ -201,9 +203,14 @@ impl Text {
             quoted(zone)
         );
         let mut keys = Vec::from_iter(domains.first().map(|host| ("host", quoted(host))));
-        keys.extend(
-            domains.get(1..).filter(|aliases| !aliases.is_empty()).map(|aliases| ("aliases", list(aliases))),
-        );
+        let aliases = Vec::from_iter(domains.iter().skip(1).map(|name| {
+            if choices.cnames.contains(name) {
+                format!("{{ host = {}, dns = false }}", quoted(name))
+            } else {
+                quoted(name)
+            }
+        }));
+        keys.extend((!aliases.is_empty()).then(|| ("aliases", format!("[{}]", aliases.join(", ")))));
         keys.extend([
             ("ports", format!("{:?}", Vec::from_iter(plan.ports.iter().chain(&plan.other_ports)))),
             ("services", list(needed)),

@@ -20,6 +20,13 @@ pub(super) struct Survey {
     pub(super) chosen: BTreeSet<String>,
     pub(super) installed: BTreeSet<String>,
     pub(super) listeners: Vec<Listener>,
+    /// By TCP port: the programs that somebody has started in a login.
+    pub(super) strays: BTreeMap<u16, String>,
+    /// If ufw closes the ports: what its rules open, such as `80,443/tcp`.
+    pub(super) ufw: Option<Vec<String>>,
+    pub(super) accounts: Vec<Account>,
+    /// A path that only a control panel has.
+    pub(super) panel: Option<String>,
     /// The host names in the settings of web servers.
     pub(super) names: BTreeSet<String>,
     /// Where Docker keeps its volumes.
@@ -32,6 +39,8 @@ pub(super) struct Survey {
     pub(super) layers: BTreeMap<String, Vec<String>>,
     /// By container: the name of its first process.
     pub(super) programs: BTreeMap<String, String>,
+    /// By container: the names of all its processes, if they are known.
+    pub(super) processes: BTreeMap<String, BTreeSet<String>>,
     /// Mounts that belong to the system, such as Docker's socket.
     pub(super) system_paths: BTreeSet<String>,
     /// Volumes with data that no container uses.
@@ -39,12 +48,16 @@ pub(super) struct Survey {
     pub(super) units: Vec<Unit>,
     /// Units, each with a path that it names.
     pub(super) uses: Vec<(String, String)>,
+    /// Units, each with a hidden directory of a user that has its program, such as `~/.nvm`.
+    pub(super) tools: Vec<(String, String)>,
     /// By unit: one of the Unix sockets on which PHP listens.
     pub(super) sockets: BTreeMap<String, String>,
     /// Packages, each with a path of its settings.
     pub(super) settings: Vec<(String, String)>,
-    /// Directories that look like a site or its data.
+    /// The directories that are not the system's, whether or not something names them.
     pub(super) found: Vec<String>,
+    /// The same for single files.
+    pub(super) files: Vec<String>,
     pub(super) sessions: Option<String>,
     /// Crontabs, each with the number of its lines that `stead if-holder` does not guard as a whole.
     pub(super) crontabs: BTreeMap<String, u32>,
@@ -52,7 +65,7 @@ pub(super) struct Survey {
     pub(super) cron_scripts: BTreeSet<String>,
     /// The text of the crontabs and scripts in which root has jobs, by path.
     pub(super) cron_texts: BTreeMap<String, String>,
-    /// Units that cannot become jobs, each with whose it is.
+    /// Units of `systemctl --user`, each with its user, and sockets with `Accept=yes`, each with `systemd`.
     pub(super) other_units: Vec<(String, String)>,
     pub(super) database_settings: Vec<DatabaseSetting>,
     /// By real path.
@@ -66,6 +79,15 @@ pub(super) struct Survey {
     pub(super) certbot: Vec<Lineage>,
     /// On a protected server: stead's directory for a certificate, and certbot's for which that stands in.
     pub(super) stand_ins: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Account {
+    pub(super) name: String,
+    pub(super) uid: u32,
+    /// Whether somebody has made it, and it has a shell.
+    pub(super) is_person: bool,
+    pub(super) home: String,
 }
 
 /// One of certbot's certificates.
@@ -150,6 +172,21 @@ impl Survey {
                 let (is_tcp, port) = (protocol == "tcp", port.parse().ok()?);
                 self.listeners.push(Listener { is_tcp, is_public: !is_local, port, unit: unit.into() });
             }
+            ["stray", port, program] => _ = self.strays.insert(port.parse().ok()?, program.into()),
+            ["ufw", ports] => self.ufw.get_or_insert_default().push(ports.into()),
+            ["account", name, uid, is_person, home] => {
+                let (name, uid, home) = (name.into(), uid.parse().ok()?, home.into());
+                self.accounts.push(Account { name, uid, is_person: is_person == "1", home });
+            }
+            ["panel", directory] => self.panel = Some(directory.into()),
+            ["process", container, name] => {
+                self.processes
+                    .entry(container.trim_start_matches('/').into())
+                    .or_default()
+                    .insert(name.into());
+            }
+            ["tools", unit, path] => self.tools.push((unit.into(), path.into())),
+            ["file", path] => self.files.push(path.into()),
             ["name", name] => _ = self.names.insert(name.to_lowercase()),
             ["docker", root] => self.docker_root = root.into(),
             ["project", name, directory, is_loaded, config, ref options @ ..] => {
@@ -215,6 +252,22 @@ impl Survey {
             _ => return None,
         }
         Some(())
+    }
+
+    /// Whether ufw lets nobody reach the port. A rule without a port may open any.
+    pub(super) fn is_closed(&self, listener: &Listener) -> bool {
+        let opens = |rule: &String| {
+            let (ports, protocol) = rule.split_once('/').unwrap_or((rule, ""));
+            let has_port = |range: &str| {
+                let (first, last) = range.split_once(':').unwrap_or((range, range));
+                let range = first.parse::<u16>().ok().zip(last.parse().ok());
+                range.is_none_or(|(first, last)| (first..=last).contains(&listener.port))
+            };
+            !rule.is_empty()
+                && protocol != if listener.is_tcp { "udp" } else { "tcp" }
+                && ports.split(',').any(has_port)
+        };
+        self.ufw.as_ref().is_some_and(|rules| !rules.iter().any(opens))
     }
 
     pub(super) fn real<'a>(&'a self, path: &'a str) -> &'a str {

@@ -3,12 +3,15 @@
 use super::plan::Fate;
 use super::survey::Survey;
 use super::{Shown, plan_for};
+use std::collections::BTreeSet;
 use std::process::Command;
 use stead_deploy::servers::application::survey_script;
 use stead_test_attribute::needs;
 
 /// Hides this machine's own sites, containers and units.
-const EMPTY_SERVER: &str = "set -eu; for top in /srv /opt /run /var/lib /var/www /var/spool/cron /etc/cron.d /etc/cron.daily /etc/stead; do
+const EMPTY_SERVER: &str = "set -eu; cd /
+    others=$(ls -d /*/ | grep -Evx '/(bin|boot|dev|etc|lib.*|proc|sbin|sys|tmp|usr|var)/')
+    for top in $others /usr/local /var/lib /var/www /var/spool/cron /etc/cron.d /etc/cron.daily /etc/stead /etc/sudoers.d; do
         [ ! -d $top ] || mount -t tmpfs -o mode=755 none $top
     done
     certbot() {
@@ -85,7 +88,7 @@ fn a_script_of_cron_that_runs_an_upload_as_root_is_an_obstacle() {
 #[test]
 fn units_that_cannot_become_jobs_are_listed_as_not_covered() {
     let survey = survey_after(
-        "echo ann:x:1234:1234::/run/ann:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        "echo ann:x:1234:1234::/run/ann:/bin/false | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
         mount -t tmpfs none /etc/systemd; wants=/run/ann/.config/systemd/user/default.target.wants
         mkdir -p /var/lib/systemd/linger /etc/systemd/system/sockets.target.wants $wants
         touch /var/lib/systemd/linger/ann; ln -s ../bot.service $wants
@@ -108,6 +111,42 @@ fn without_the_unit_of_cron_a_line_is_covered_only_if_all_of_it_is_guarded() {
     assert_eq!(fate("/etc/cron.d/whole"), Some(&Fate::Release));
     assert!(matches!(fate("/etc/cron.d/half"), Some(Fate::Uncovered(_))));
     assert!(Shown::of("old", &plan, &survey).render().contains("stead if-holder -- sh -c '…'"));
+}
+
+#[needs(root)]
+#[test]
+fn an_application_is_copied_with_all_that_lies_beside_its_program() {
+    let survey = survey_after(
+        r#"cd /home; ann=$PWD/ann
+        echo ann:x:1234:1234::$ann:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        mkdir -p $ann/.nvm/bin $ann/shop /opt/tool /opt/digitalocean /usr/local/bin /root/dumps; cd $ann/shop
+        mkdir -p releases/1 releases/2 venv/bin shared/invoices
+        touch releases/1/manage.py releases/2/manage.py venv/pyvenv.cfg shared/invoices/1.pdf ../.nvm/bin/node
+        touch /opt/tool/run /opt/digitalocean/agent /root/dumps/1.gz
+        ln -s releases/2 current; ln -s /bin/sh venv/bin/python
+        (umask 077; touch ../.pgpass ../.bash_history); chown -R 1234 $ann
+        echo '@daily root pg_dump > /root/dumps/now' > /etc/cron.d/own
+        cat > /usr/local/bin/systemctl <<END
+#!/bin/sh
+case \$* in
+*service,timer) echo shop.service ;;
+*FragmentPath*) echo /etc/systemd/system/shop.service ;;
+*ExecStart*) echo 'argv[]=/bin/bash $ann/shop/venv/bin/python $ann/.nvm/bin/node gunicorn ;' ;;
+*WorkingDirectory*) echo WorkingDirectory=$ann/shop/current ;;
+esac
+END
+        chmod +x /usr/local/bin/systemctl"#,
+    );
+    let plan = plan_for(&survey, None, &[]);
+    let paths = |is_so: fn(&Fate) -> bool| {
+        let places = plan.places.iter().filter(|place| is_so(&place.fate) && !place.path.starts_with("/etc"));
+        BTreeSet::from_iter(places.map(|place| place.path.trim_start_matches("/home")))
+    };
+    let code = ["/ann/.nvm", "/ann/.pgpass", "/ann/shop", "/opt/tool", "/usr/local/bin/systemctl"];
+    assert_eq!(paths(|fate| *fate == Fate::Release), code.into());
+    assert_eq!(paths(Fate::is_directory), ["/ann/shop/shared"].into());
+    assert_eq!(paths(|fate| matches!(fate, Fate::Uncovered(_))), ["/root/dumps"].into());
+    assert!(!plan.notes.concat().contains("by a link"), "{plan:?}");
 }
 
 #[needs(root)]

@@ -36,7 +36,8 @@ fn what_stead_cannot_copy_is_named() {
         "cron|/var/spool/cron/crontabs/root|1".into(),
         "unit|mongod.service|0|mongod.service|mongod".into(),
         "unit|redis-server.service|0|redis-server.service|redis".into(),
-        "place|/opt/tool|d|0|0|5|40|0\nfound|/opt/tool".into(),
+        "place|/opt/films|d|0|0|5|9000000|0\nfound|/opt/films".into(),
+        "stray|3000|node".into(),
         format!("container|{}", container("other", None, "mongo")),
     ];
     insta::assert_snapshot!(wrong.map(reason).join("\n"), @r"
@@ -47,7 +48,8 @@ fn what_stead_cannot_copy_is_named() {
     its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as `/usr/local/bin/stead if-holder -- sh -c '…'`, with the whole command inside the quotes. No &&, ;, | or > may stand outside
     stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md
     stead has not found its data. If the site can lose its data, add --cache redis-server
-    nothing that runs names it. If the site needs it, add it to [release] or [files]
+    it is large, and nothing that runs names it. If the site needs it, add it to [files]
+    it was started in a login, so nothing would start it on the standby. Give it a unit
     it is in no Compose project
     ");
 }
@@ -191,6 +193,75 @@ fn units_outside_containers_become_jobs_and_a_release() {
     let plan = plan_for(&first, Some(&survey("system|debian 13|x86_64|20000000\ninstalled|curl")), &[]);
     assert_eq!(plan.uncovered().count() + plan.obstacles.len(), 0, "{plan:?}");
     insta::assert_snapshot!(site_of(&plan).text);
+}
+
+#[test]
+fn each_row_but_a_database_can_be_left_out_by_itself() {
+    let (survey, _) = planned(
+        &shop(),
+        "place|/srv/shop/old|d|33|0|3|40|0\nfound|/srv/shop/old\nstray|3000|node\nstray|3001|node",
+    );
+    let plan = plan_without(&["/srv/shop/old/".into(), "port 3000".into()], &survey, None, &[]);
+    assert_eq!(Vec::from_iter(plan.uncovered().map(|place| &place.path)), ["port 3001"]);
+    let site = site_of(&plan).site;
+    assert!(site.release.unwrap().ignore.contains("/srv/shop/old") && site.files.len() == 1);
+    for wrong in [format!("{VOLUMES}/shop_db/_data"), "/srv/typo".into()] {
+        assert_eq!(plan_without(&[wrong], &survey, None, &[]).obstacles.len(), 1);
+    }
+}
+
+#[test]
+fn a_container_for_dumps_is_no_database() {
+    let mut config = shop();
+    config["services"]["backup"] = json!({ "image": "postgres:17-alpine", "networks": { "default": null } });
+    let site = site_of(&planned(&config, "process|/shop-backup-1|sleep\nprocess|/shop-db-1|postgres").1).site;
+    assert_eq!(Vec::from_iter(site.databases.keys().map(ToString::to_string)), ["db"]);
+    assert!(site.services.contains_key(&"backup".parse().unwrap()));
+}
+
+#[test]
+fn a_port_that_ufw_closes_stays_closed_on_the_standby() {
+    let ports = |rules: &str| {
+        let lines = "unit|shop.service|1|shop.service|shop\nlistener|tcp|0.0.0.0|443|shop.service\nlistener|tcp|0.0.0.0|8000|shop.service";
+        Vec::from_iter(plan_for(&survey(&format!("{lines}\n{rules}")), None, &[]).other_ports)
+    };
+    for open in ["", "ufw|8000", "ufw|80,7000:9000/tcp", "ufw|Anywhere"] {
+        assert_eq!(ports(open), [8000], "{open}");
+    }
+    for closed in ["ufw|", "ufw|\nufw|80,443/tcp", "ufw|8000/udp"] {
+        assert!(ports(closed).is_empty(), "{closed}");
+    }
+}
+
+#[test]
+fn the_units_of_a_user_become_a_job_if_he_can_have_his_number_on_the_standby() {
+    let first = survey("account|ann|1000|1|/srv/ann\nother-unit|bot.service|ann\nother-unit|mail.timer|ann");
+    for (standby, jobs) in
+        [("", 1), ("account|ann|1000|1|/srv/ann", 1), ("account|debian|1000|1|/srv/debian", 0)]
+    {
+        let plan = plan_for(&first, Some(&survey(standby)), &[]);
+        assert_eq!((plan.jobs.len(), plan.uncovered().count()), (jobs, 2 - 2 * jobs), "{standby}");
+    }
+}
+
+#[test]
+fn a_name_with_a_cname_record_is_served_and_not_written() {
+    let mut plan = planned(&shop(), "name|blog.example.org").1;
+    plan.names.insert("a.example.org".into());
+    let site = site_of(&plan).site;
+    let written = site.endpoints.values().flat_map(|spec| spec.domains()).map(|(_, host)| host);
+    assert_eq!(Vec::from_iter(written), ["a.example.org", "www.example.org"]);
+}
+
+#[test]
+fn the_server_of_a_control_panel_is_refused() {
+    assert!(
+        planned(&shop(), "panel|/data/coolify")
+            .1
+            .obstacles
+            .concat()
+            .starts_with("/data/coolify belongs to a control panel")
+    );
 }
 
 #[test]
@@ -363,6 +434,7 @@ fn survey(lines: &str) -> Survey {
 
 fn site_of(plan: &Plan) -> SiteFile {
     let choices = Choices {
+        cnames: ["blog.example.org".into()].into(),
         statuses: [("www.example.org".into(), 200)].into(),
         servers: ["old", "new", "tiny"].map(String::from),
         domains: plan.names.iter().cloned().collect(),

@@ -1,0 +1,72 @@
+//! Gives a standby the accounts with which people log in on the first server.
+//!
+//! **Invariant.** The hash of a password is in no command line, and in no file of the operator's machine.
+
+use std::time::Duration;
+
+use super::script::Script;
+use super::ssh::{Host, RemoteError};
+
+const SCRIPT: &str = include_str!("accounts.sh");
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Whether the accounts come with their keys, passwords and groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Logins {
+    With,
+    Without,
+}
+
+/// Each account keeps its number if that is free.
+pub async fn copy(from: &Host, to: &Host, users: &[&str], logins: Logins) -> Result<(), RemoteError> {
+    let accounts = from.run("read the accounts", printing(users, logins).text(), &[], DEADLINE).await?;
+    to.run("add the accounts", adding().text(), accounts.as_bytes(), DEADLINE).await.map(drop)
+}
+
+fn printing(users: &[&str], logins: Logins) -> Script {
+    let word = if logins == Logins::With { "with-logins" } else { "without-logins" };
+    Script::new(SCRIPT, &[]).call("print_accounts", &[&[word], users].concat())
+}
+
+fn adding() -> Script {
+    Script::new(SCRIPT, &[]).call("add_accounts", &[])
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::process::Command;
+    use stead_test_attribute::needs;
+
+    /// `$1` prints the accounts of one server, and `$2` adds them to another, twice. Each server has its own /etc and /home.
+    const COPY: &str = r#"set -e
+        PATH=/usr/sbin:/usr/bin:/sbin:/bin
+        mount -t tmpfs none /run; mkdir /run/etc; cd /etc; cp -a passwd shadow group login.defs alternatives /run/etc; cd /
+        boot() { for top in /etc /home /var/log; do mount -t tmpfs -o mode=755 none $top; done; cp -a /run/etc /; }
+        boot
+        useradd --create-home --key HOME_MODE=0711 --uid 1777 --groups adm --shell /bin/sh --password '$6$hash' ann
+        mkdir ~ann/.ssh; printf 'ssh-ed25519 AAAA ann@a:b' > ~ann/.ssh/authorized_keys; chown -R ann ~ann
+        accounts=$(sh -c "$1")
+        boot
+        for _ in 1 2; do printf '%s\n' "$accounts" | sh -c "$2"; done
+        echo $(id -u ann; id -nG ann; stat -c '%a %U' ~ann; getent shadow ann | cut -d : -f 2; cat ~ann/.ssh/* 2> /dev/null)"#;
+
+    #[needs(root)]
+    #[test]
+    fn an_account_keeps_its_number_and_home_and_gets_its_login_only_if_that_is_wanted() {
+        for (logins, expected) in [
+            (Logins::With, "1777 ann adm 711 ann $6$hash ssh-ed25519 AAAA ann@a:b\n"),
+            (Logins::Without, "1777 ann 711 ann !\n"),
+        ] {
+            let (print, add) = (printing(&["ann"], logins), adding());
+            let words = ["--mount", "sh", "-c", COPY, "sh", print.text(), add.text()];
+            let ran = Command::new("unshare").args(words).output().unwrap();
+            assert_eq!(
+                String::from_utf8_lossy(&ran.stdout),
+                expected,
+                "{}",
+                String::from_utf8_lossy(&ran.stderr)
+            );
+        }
+    }
+}

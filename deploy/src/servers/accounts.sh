@@ -1,0 +1,52 @@
+# Copies the accounts of people from one server to another. The caller runs one of these functions.
+
+# Usage: print_accounts with-logins|without-logins USER…
+# Prints an `account` line for each, and a `key` line for each line of his authorized_keys. The fields have colons between them.
+print_accounts() {
+    logins=$1
+    shift
+    for user; do
+        IFS=: read -r _ _ uid _ _ home shell <<END
+$(getent passwd -- "$user")
+END
+        groups='' password='!'
+        if [ "$logins" = with-logins ]; then
+            groups=$(id --name --groups -- "$user") password=$(getent shadow -- "$user" | cut -d : -f 2)
+        fi
+        echo "account:$user:$uid:$(id --name --group -- "$user"):$home:$(stat -c %a -- "$home" 2> /dev/null):$shell:$groups:$password"
+        if [ "$logins" = with-logins ]; then
+            as_user "$user" cat "$home/.ssh/authorized_keys" 2> /dev/null | awk -v user="$user" '{ print "key:" user ":" $0 }'
+        fi
+    done
+}
+
+# Reads what `print_accounts` has printed. An account that exists keeps its number, its password and its keys.
+add_accounts() {
+    set -euf
+    all=$(cat)
+    printf '%s\n' "$all" | while IFS=: read -r kind user uid group home mode shell groups password; do
+        [ "$kind" = account ] || continue
+        if ! getent passwd -- "$user" > /dev/null; then
+            getent group -- "$group" > /dev/null || groupadd -- "$group"
+            if getent passwd -- "$uid" > /dev/null; then uid=; fi
+            # A package may bring his shell later.
+            [ -x "$shell" ] || shell=/bin/bash
+            useradd --create-home --home-dir "$home" --key "HOME_MODE=0${mode:-700}" --shell "$shell" --gid "$group" ${uid:+--uid "$uid"} -- "$user"
+            printf '%s:%s\n' "$user" "$password" | chpasswd --encrypted
+        fi
+        for group in $groups; do
+            if getent group -- "$group" > /dev/null; then usermod --append --groups "$group" -- "$user"; fi
+        done
+        keys=$(printf '%s\n' "$all" | awk -v start="key:$user:" 'index($0, start) == 1 { print substr($0, length(start) + 1) }')
+        # shellcheck disable=SC2016 # His own shell expands it.
+        [ -z "$keys" ] || printf '%s\n' "$keys" | as_user "$user" sh -ec 'umask 077; mkdir -p "$1"; [ -s "$1/authorized_keys" ] || cat > "$1/authorized_keys"' \
+            sh "$(getent passwd -- "$user" | cut -d : -f 6)/.ssh"
+    done
+}
+
+# Root must follow no link that the user has made.
+as_user() {
+    owner=$1
+    shift
+    setpriv --reuid "$owner" --regid "$(id --group -- "$owner")" --clear-groups -- "$@"
+}
