@@ -3,8 +3,9 @@
 //! **Invariant.** Each directory that the survey has found is copied as a whole, or is named as not covered. What is not known to be
 //! code is taken for data, if it belongs to a user other than root.
 
-use super::plan::{Fate, Plan, Purpose};
+use super::plan::{Fate, Place, Plan, Purpose};
 use super::survey::{Facts, Survey};
+use stead_proto::features::files::spec::Owners;
 use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
 /// So much that nothing names is no code, and would leave a release no room.
@@ -41,14 +42,15 @@ fn add_directory(plan: &mut Plan, survey: &Survey, path: &str) {
         let is_whole = place.fate != Fate::Release || facts.owner == 0 || place.path == real;
         is_whole && is_within(real, &place.path)
     });
-    let is_of_store = plan.places.iter().any(|place| {
-        !place.fate.is_backed_up() && place.path.ends_with(".service") && place.user.starts_with(user)
-    });
+    let is_of_store = is_within(real, "/var/lib")
+        && plan.places.iter().any(|place| {
+            !place.fate.is_backed_up() && place.path.ends_with(".service") && place.user.starts_with(user)
+        });
     let is_empty = facts.files == 0 && (facts.owner == 0 || plan.release.units.is_empty());
     if is_known || is_of_store || is_empty {
         return;
     }
-    if has_places(plan, real) && !facts.has_code && !is_data(survey, real, facts) {
+    if has_places(plan, real) && !facts.has_code && !is_data(plan, survey, real, facts) {
         add_parts(plan, survey, real, user);
         if has_other_files(plan, survey, real, facts) {
             plan.add_path(survey, path, user, Purpose::Settings);
@@ -82,10 +84,17 @@ fn add_parts(plan: &mut Plan, survey: &Survey, directory: &str, user: &str) {
     }
 }
 
-/// Whether an application writes directly into it, whatever else it has.
-fn is_data(survey: &Survey, directory: &str, facts: &Facts) -> bool {
-    let mut stores = survey.stores.iter().chain(survey.sqlite.keys());
-    facts.owner != 0 && (is_within(directory, "/var/lib") || stores.any(|file| parent_of(file) == directory))
+/// Whether it is data as a whole, although something names a path in it.
+fn is_data(plan: &Plan, survey: &Survey, directory: &str, facts: &Facts) -> bool {
+    let has_store = survey.stores.iter().chain(survey.sqlite.keys()).any(|file| parent_of(file) == directory);
+    // The data of a container keeps the numbers of its owners, so no mirror of a unit may have it.
+    let stands_apart = |place: &Place| {
+        let is_directory = survey.places.get(&place.path).is_some_and(|facts| facts.is_directory);
+        (place.fate == Fate::Release && is_directory)
+            || matches!(place.fate, Fate::Database(_) | Fate::Mirror { owners: Owners::Numbers, .. })
+    };
+    let has_parts = plan.places.iter().any(|place| is_within(&place.path, directory) && stands_apart(place));
+    facts.owner != 0 && (is_within(directory, "/var/lib") || has_store || !has_parts)
 }
 
 fn has_places(plan: &Plan, directory: &str) -> bool {

@@ -211,6 +211,18 @@ fn each_row_but_a_database_can_be_left_out_by_itself() {
 }
 
 #[test]
+fn a_directory_of_a_user_is_data_as_a_whole_unless_it_has_code_and_whatever_its_name() {
+    let first = survey(
+        "unit|nginx.service|0|nginx.service|nginx\nunit|mongod.service|0|mongod.service|mongod
+         uses|nginx.service|/srv/files/public\nplace|/srv/files/public|d|33|0|2|8|0
+         place|/srv/files|d|33|0|9|40|0\nfound|/srv/files\nplace|/srv/m|d|33|0|9|40|0\nfound|/srv/m",
+    );
+    let plan = plan_for(&first, None, &[]);
+    let shared = plan.places.iter().filter(|place| place.fate.is_directory());
+    assert_eq!(Vec::from_iter(shared.map(|place| &place.path)), ["/srv/files", "/srv/m"]);
+}
+
+#[test]
 fn a_container_for_dumps_is_no_database() {
     let mut config = shop();
     config["services"]["backup"] = json!({ "image": "postgres:17-alpine", "networks": { "default": null } });
