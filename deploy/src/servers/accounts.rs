@@ -17,19 +17,27 @@ pub enum Logins {
     Without,
 }
 
+impl Logins {
+    const fn word(self) -> &'static str {
+        match self {
+            Self::With => "with-logins",
+            Self::Without => "without-logins",
+        }
+    }
+}
+
 /// Each account keeps its number if that is free.
 pub async fn copy(from: &Host, to: &Host, users: &[&str], logins: Logins) -> Result<(), RemoteError> {
     let accounts = from.run("read the accounts", printing(users, logins).text(), &[], DEADLINE).await?;
-    to.run("add the accounts", adding().text(), accounts.as_bytes(), DEADLINE).await.map(drop)
+    to.run("add the accounts", adding(logins).text(), accounts.as_bytes(), DEADLINE).await.map(drop)
 }
 
 fn printing(users: &[&str], logins: Logins) -> Script {
-    let word = if logins == Logins::With { "with-logins" } else { "without-logins" };
-    Script::new(SCRIPT, &[]).call("print_accounts", &[&[word], users].concat())
+    Script::new(SCRIPT, &[]).call("print_accounts", &[&[logins.word()], users].concat())
 }
 
-fn adding() -> Script {
-    Script::new(SCRIPT, &[]).call("add_accounts", &[])
+fn adding(logins: Logins) -> Script {
+    Script::new(SCRIPT, &[]).call("add_accounts", &[logins.word()])
 }
 
 #[cfg(all(test, target_os = "linux"))]
@@ -54,11 +62,13 @@ mod tests {
     #[needs(root)]
     #[test]
     fn an_account_keeps_its_number_and_home_and_gets_its_login_only_if_that_is_wanted() {
-        for (logins, expected) in [
-            (Logins::With, "1777 ann adm 711 ann $6$hash ssh-ed25519 AAAA ann@a:b\n"),
-            (Logins::Without, "1777 ann 711 ann !\n"),
+        for (sent, wanted, expected) in [
+            (Logins::With, Logins::With, "1777 ann adm 711 ann $6$hash ssh-ed25519 AAAA ann@a:b\n"),
+            (Logins::Without, Logins::Without, "1777 ann 711 ann !\n"),
+            // A hostile server sends them anyhow.
+            (Logins::With, Logins::Without, "1777 ann 711 ann !\n"),
         ] {
-            let (print, add) = (printing(&["ann"], logins), adding());
+            let (print, add) = (printing(&["ann"], sent), adding(wanted));
             let words = ["--mount", "sh", "-c", COPY, "sh", print.text(), add.text()];
             let ran = Command::new("unshare").args(words).output().unwrap();
             assert_eq!(

@@ -20,13 +20,20 @@ END
     done
 }
 
-# Reads what `print_accounts` has printed. An account that exists keeps its number, its password and its keys.
+# Usage: add_accounts with-logins|without-logins. Reads what `print_accounts` has printed.
+# An account that exists keeps its number, its password and its keys. Without logins, the other server may be hostile.
 add_accounts() {
     set -euf
+    logins=$1
     all=$(cat)
+    if [ "$logins" != with-logins ]; then
+        all=$(printf '%s\n' "$all" | awk -F : -v OFS=: '$1 == "account" { print $1, $2, $3, $2, $5, $6, $7, "", "!" }')
+    fi
     printf '%s\n' "$all" | while IFS=: read -r kind user uid group home mode shell groups password; do
         [ "$kind" = account ] || continue
         if ! getent passwd -- "$user" > /dev/null; then
+            # A user with the name of a group such as `sudo` would get its rights.
+            if [ "$logins" != with-logins ] && getent group -- "$group" > /dev/null; then group=nogroup; fi
             getent group -- "$group" > /dev/null || groupadd -- "$group"
             if getent passwd -- "$uid" > /dev/null; then uid=; fi
             # A package may bring his shell later.
