@@ -391,6 +391,7 @@ fn report(id: u64) -> Report {
         idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
+        freezes: Default::default(),
     }
 }
 
@@ -486,6 +487,7 @@ fn answer(id: u64, state: &State) -> Status {
         readable: BTreeMap::new(),
         vendor: String::new(),
         votes_in_ms: 0,
+        unaccounted: None,
     }
 }
 

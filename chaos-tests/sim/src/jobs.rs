@@ -5,7 +5,9 @@
 use crate::rng::Rng;
 use std::collections::VecDeque;
 use stead_proto::features::jobs::JobsSeen;
-use stead_proto::features::jobs::permits::{KILL_AFTER, Order, Permit, Permits, Role, WATCHDOG, is_valid};
+use stead_proto::features::jobs::permits::{
+    FROZEN_WITHIN, KILL_AFTER, Order, OtherJobs, Permit, Permits, Role, WATCHDOG, is_valid,
+};
 use stead_proto::rules::Rules;
 use stead_proto::time::{Instant, Span};
 
@@ -26,6 +28,8 @@ struct Late<T>(VecDeque<(u64, T)>);
 struct Agent {
     permits: Permits,
     frozen_until_ms: u64,
+    /// Until then it does not learn that another server holds the lease.
+    unaware_until_ms: u64,
     orders: Late<Order>,
     /// The last order whose permit is written, and the permit that was there at the start.
     placed: Option<(Order, Option<Instant>)>,
@@ -38,6 +42,7 @@ struct Agent {
 struct Report {
     sent_ms: u64,
     is_idle: bool,
+    freezes: bool,
     /// When the last report that it had of each peer was sent.
     heard_ms: [u64; SERVERS],
 }
@@ -54,6 +59,10 @@ struct Server {
     agent: Agent,
     permit: Option<Instant>,
     jobs: Jobs,
+    /// Whether its guard freezes the jobs without a lease.
+    freezes: bool,
+    /// Once the lease under which the jobs may run has ended: when they stand still.
+    frozen_from_ms: Option<u64>,
     reports: Late<(usize, Report)>,
 }
 
@@ -72,8 +81,14 @@ struct World {
 /// # Errors
 /// With the violation.
 pub fn run(seed: u64, rules: Rules) -> Result<u64, String> {
-    let server =
-        |_| Server { agent: Agent::new(rules), permit: None, jobs: Jobs::Stopped, reports: Late::new() };
+    let server = |node| Server {
+        agent: Agent::new(rules),
+        permit: None,
+        jobs: Jobs::Stopped,
+        freezes: (seed >> node) & 1 == 1,
+        frozen_from_ms: Some(0),
+        reports: Late::new(),
+    };
     let mut world = World {
         rng: Rng::new(seed),
         rules,
@@ -90,15 +105,21 @@ pub fn run(seed: u64, rules: Rules) -> Result<u64, String> {
             Some(_) => {}
         }
         (0..SERVERS).for_each(|node| world.step(node));
-        if world.servers.iter().filter(|server| server.jobs != Jobs::Stopped).count() > 1 {
+        if world.servers.iter().filter(|server| server.runs_jobs(world.now_ms)).count() > 1 {
             return Err(format!("two servers run their jobs at {} ms", world.now_ms));
         }
     }
     let runs = world
         .lease
         .and_then(|(holder, _)| world.servers.get(holder))
-        .is_some_and(|it| it.jobs == Jobs::Running);
+        .is_some_and(|it| it.jobs == Jobs::Running && it.runs_jobs(world.now_ms));
     runs.then_some(world.starts).ok_or_else(|| "no recovery".into())
+}
+
+impl Server {
+    fn runs_jobs(&self, now_ms: u64) -> bool {
+        self.jobs != Jobs::Stopped && !(self.freezes && self.frozen_from_ms.is_some_and(|ms| ms <= now_ms))
+    }
 }
 
 impl World {
@@ -115,13 +136,21 @@ impl World {
                 self.lease =
                     self.lease.map(|(holder, ms)| (holder, if holder == node { self.now_ms } else { ms }));
             }
+            11..=16 => server.agent.unaware_until_ms = self.now_ms + self.rng.below(30_000),
             _ => {}
         }
     }
 
     fn step(&mut self, node: usize) {
         let (now_ms, now) = (self.now_ms, instant(self.now_ms));
-        let Some(Server { agent, permit, jobs, reports }) = self.servers.get_mut(node) else { return };
+        let Some(Server { agent, permit, jobs, freezes, frozen_from_ms, reports }) =
+            self.servers.get_mut(node)
+        else {
+            return;
+        };
+        if self.lease.is_none_or(|(holder, _)| holder != node) {
+            frozen_from_ms.get_or_insert_with(|| now_ms + self.rng.below(FROZEN_WITHIN.as_ms()));
+        }
         let has_permit = permit.is_some_and(|at| is_valid(at, now));
         *jobs = match *jobs {
             Jobs::Running if !has_permit => {
@@ -164,9 +193,13 @@ impl World {
             agent.permits.take(&seen);
         }
         let order = agent.permits.decide(now, agent.role(node, self.lease, now_ms));
+        if agent.permits.may_thaw(now) {
+            *frozen_from_ms = None;
+        }
         agent.orders.put(arrival_ms(), order);
         let heard_ms = agent.heard.map(|report| report.sent_ms);
-        let report = Report { sent_ms: now_ms, is_idle: agent.permits.is_idle(now), heard_ms };
+        let report =
+            Report { sent_ms: now_ms, is_idle: agent.permits.is_idle(now), freezes: *freezes, heard_ms };
         self.servers.iter_mut().for_each(|server| server.reports.put(arrival_ms(), (node, report)));
     }
 }
@@ -174,7 +207,15 @@ impl World {
 impl Agent {
     fn new(rules: Rules) -> Self {
         let (orders, looks, heard) = (Late::new(), Late::new(), Default::default());
-        Self { permits: Permits::new(rules), frozen_until_ms: 0, orders, placed: None, looks, heard }
+        Self {
+            permits: Permits::new(rules),
+            frozen_until_ms: 0,
+            unaware_until_ms: 0,
+            orders,
+            placed: None,
+            looks,
+            heard,
+        }
     }
 
     fn role(&self, me: usize, lease: Option<(usize, u64)>, now_ms: u64) -> Role {
@@ -182,15 +223,21 @@ impl Agent {
         match lease {
             Some((holder, _)) if holder == me && is_moving => Role::Finishing,
             Some((holder, since_ms)) if holder == me => {
-                let is_idle = |report: &Report| {
-                    report.is_idle && report.heard_ms.get(me).is_some_and(|ms| *ms >= since_ms)
+                let jobs_of = |report: &Report| {
+                    if report.is_idle && report.heard_ms.get(me).is_some_and(|ms| *ms >= since_ms) {
+                        OtherJobs::Idle
+                    } else if report.freezes {
+                        OtherJobs::Freeze
+                    } else {
+                        OtherJobs::Unknown
+                    }
                 };
-                let are_others_idle =
-                    self.heard.iter().enumerate().all(|(node, report)| node == me || is_idle(report));
-                Role::Holder { since: instant(since_ms), are_others_idle, is_data_writable: true }
+                let peers = self.heard.iter().enumerate().filter(|(node, _)| *node != me);
+                let others = peers.map(|(_, report)| jobs_of(report)).min().unwrap_or(OtherJobs::Idle);
+                Role::Holder { since: instant(since_ms), others, is_data_writable: true }
             }
-            Some(_) => Role::Standby,
-            None => Role::Expected,
+            Some(_) if now_ms >= self.unaware_until_ms => Role::Standby,
+            Some(_) | None => Role::Expected,
         }
     }
 }

@@ -16,8 +16,8 @@ fn the_jobs_of_two_servers_never_overlap() {
 }
 
 #[test]
-fn without_either_rule_they_do() {
-    for rule in [Rule::JobsWait, Rule::JobsStopped] {
+fn without_one_of_the_rules_they_do() {
+    for rule in [Rule::JobsWait, Rule::JobsStopped, Rule::JobsThaw] {
         let found = (0..1_000).find_map(|seed| Some((seed, run(seed, Rules::SOUND.without(rule)).err()?)));
         assert!(found.as_ref().is_some_and(|(_, why)| why.starts_with("two servers")), "{rule:?}: {found:?}");
         println!("{rule:?}: {found:?}");

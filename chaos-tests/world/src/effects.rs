@@ -73,6 +73,7 @@ pub fn carry_out(world: &mut impl Surroundings, node: NodeId, effect: Effect) {
             decided.serves.remove(&endpoint);
             world.close_gate(node, serving.spec.address);
         }
+        Effect::TellGuard { endpoint, end } => drop(decided.lease_ends.insert(endpoint, end)),
         Effect::Forward(forwarding) => decided.forwarding = *forwarding,
         Effect::Route(destinations) => decided.destinations = destinations,
         Effect::Isolate(member) => drop(decided.refused.insert(member.id)),

@@ -48,6 +48,8 @@ pub struct Decided {
     /// What the keepers of its databases know of the other servers.
     pub database_peers: BTreeMap<NodeId, Peer>,
     pub jobs: BTreeMap<Name, Order>,
+    /// What it has last told the guard of each endpoint.
+    pub lease_ends: BTreeMap<Name, stead_proto::features::jobs::LeaseEnd>,
     /// The endpoints whose last changes it should send.
     pub handovers: BTreeMap<Name, Handover>,
     /// The endpoints whose data it may write.

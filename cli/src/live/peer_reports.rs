@@ -50,6 +50,7 @@ fn status_from_report(status: &Status, report: &Report) -> Status {
         readable: Default::default(),
         vendor: String::new(),
         votes_in_ms: 0,
+        unaccounted: None,
     }
 }
 

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use stead_proto::features::absence::accounting::{PARENTS, SYSTEM_NAMES, SYSTEM_PATHS};
+
 use super::script::Script;
 use super::ssh::{Host, RemoteError, quoted};
 
@@ -33,7 +35,12 @@ pub async fn survey(host: &Host) -> Result<String, RemoteError> {
 /// What [`survey`] runs.
 #[must_use]
 pub fn survey_script() -> String {
-    format!("MARK={} STANDS_IN_FOR={STANDS_IN_FOR}\n{SURVEY_SCRIPT}", quoted(OVERRIDE_MARK))
+    let any_of = |words: &str| Vec::from_iter(words.split_whitespace()).join("|").replace('+', "[+]");
+    let of_system = format!(".*/({})|{}", any_of(SYSTEM_NAMES), any_of(SYSTEM_PATHS));
+    let [mark, parents, of_system] = [OVERRIDE_MARK, &PARENTS.replace(' ', "\n"), &of_system].map(quoted);
+    format!(
+        "MARK={mark} STANDS_IN_FOR={STANDS_IN_FOR} PARENTS={parents} OF_SYSTEM={of_system}\n{SURVEY_SCRIPT}"
+    )
 }
 
 /// Lets the agent write to these directories, which its sandbox would protect, and makes those that are missing.
@@ -112,6 +119,13 @@ pub async fn statuses(
         .zip(lines.lines())
         .filter_map(|(name, status)| Some((name.clone(), status.parse().ok()?)))
         .collect())
+}
+
+/// Those of the names for which the server shows an expired certificate, or that of another name. Without openssl, none.
+pub async fn wrong_certificates(host: &Host, names: &[String]) -> Result<Vec<String>, RemoteError> {
+    let script = calling("wrong_certificates", &Vec::from_iter(names.iter().map(String::as_str)));
+    let said = host.run("read the certificates", &script, &[], LONG).await?;
+    Ok(names.iter().filter(|name| said.lines().any(|line| line == *name)).cloned().collect())
 }
 
 /// Makes a network, unless it is there.

@@ -1,5 +1,6 @@
 # Prints what runs on a server and where it keeps data, one fact on each line, with tabs between its fields. Changes nothing.
 # $MARK is the first line of stead's Compose override. A file named $STANDS_IN_FOR has the path at which a certificate is mounted.
+# Each line of $PARENTS is a directory whose directories are accounted for, unless they match $OF_SYSTEM.
 #
 # An application chooses the names and the content of its files. So only `say` prints, and it shows each control character as `?`.
 # Paths are passed on as `find_paths` encodes them. No program opens a database.
@@ -135,10 +136,7 @@ describe_parts() {
 
 # Usage: directories_in PARENT… Leaves out those of the system, of Docker and of the provider.
 directories_in() {
-    find_paths "$@" -mindepth 1 -maxdepth 1 -type d ! -empty ! -name '.*' -regextype posix-extended \
-        ! -regex '.*/(lost[+]found|snap|containerd|cni|stead|digitalocean|google|aws|amazon|microsoft)' \
-        ! -regex '/(bin|boot|dev|efi|etc|home|lib[^/]*|media|mnt|opt|proc|root|run|sbin|srv|sys|tmp|usr|var)' \
-        ! -regex '/usr/local/(bin|etc|include|lib|sbin|share|src|share/(ca-certificates|fonts|man))' -print0
+    find_paths "$@" -mindepth 1 -maxdepth 1 -type d ! -empty ! -name '.*' -regextype posix-extended ! -regex "$OF_SYSTEM" -print0
 }
 
 # shellcheck source=/dev/null
@@ -157,8 +155,10 @@ ss -Hlntup | KNOWN=$(ss -Hlntu | awk '{ printf "%s/%s ", $1, $5 }') awk '
         fi
     done
 if rules=$(ufw status verbose 2> /dev/null) && printf '%s\n' "$rules" | grep -Eq '^Default: (deny|reject) [(]incoming'; then
-    say ufw ''
-    printf '%s\n' "$rules" | grep -E ' (ALLOW|LIMIT) IN ' | cut -d ' ' -f 1 | tag ufw
+    say ufw '' Anywhere
+    # An interface stands in place of the source.
+    printf '%s\n' "$rules" | sed -En 's/ *#.*//; s/^([^ ]*).* on ([^ ]*).* (ALLOW|LIMIT) IN .*/\1\t\2/p; s/^([^ ]*).* (ALLOW|LIMIT) IN +([^ ]*).*/\1\t\3/p' |
+        while IFS=$tab read -r ports source; do say ufw "$ports" "$source"; done
 fi
 
 if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
@@ -268,7 +268,7 @@ for package in $(apt-mark showmanual 2> /dev/null); do
     for path in "/etc/$package" "/etc/$package.conf" "/etc/default/$package"; do [ ! -e "$path" ] || say settings "$package" "$path"; done
 done
 # shellcheck disable=SC2086 # Each line is a directory.
-for path in $(directories_in /srv /opt /var/www $homes / /mnt /media /usr/local /usr/local/etc /usr/local/lib /usr/local/share
+for path in $(directories_in $PARENTS $homes
     # Each Caddy writes its other files by itself.
     find_paths /var/lib/caddy/.local/share/caddy/certificates -maxdepth 0 -print0
     find_paths /var/lib -mindepth 1 -maxdepth 4 -xdev -regextype posix-extended \

@@ -15,12 +15,17 @@ quietly() {
     fi
 }
 
-# Usage: open_sandbox DIRECTORY… The drop-in is on standard input.
+# Usage: open_sandbox DIRECTORY… The drop-in is on standard input. An agent that runs is restarted, and keeps the site meanwhile.
 open_sandbox() {
     set -eu
     umask 022
     mkdir -p "${sandbox_file%/*}" "$@"
-    cat > "$sandbox_file"
+    text=$(cat)
+    [ "$(cat "$sandbox_file" 2> /dev/null)" != "$text" ] || return 0
+    printf '%s\n' "$text" > "$sandbox_file"
+    if systemctl is-active --quiet stead; then
+        restart_unit stead
+    fi
 }
 
 # Usage: open_ufw RULE… The comment tells `close_ufw` which rules are stead's.
@@ -115,6 +120,18 @@ statuses() {
         curl --disable --silent --insecure --globoff --noproxy '*' --max-time 10 --connect-to ::127.0.0.1: --output /dev/null \
             --write-out '%{http_code}' "$scheme://$name/" 2> /dev/null || true
         echo
+    done
+}
+
+# Usage: wrong_certificates NAME…. Prints each for which the server shows an expired certificate, or that of another name.
+wrong_certificates() {
+    for name; do
+        shown=$(timeout 10 openssl s_client -connect 127.0.0.1:443 -servername "$name" < /dev/null 2> /dev/null)
+        # Given both options, openssl answers only one.
+        if { echo "$shown" | openssl x509 -noout -checkhost "$name"; echo "$shown" | openssl x509 -noout -checkend 0; } 2> /dev/null |
+            grep -Eq 'does NOT match|will expire'; then
+            printf '%s\n' "$name"
+        fi
     done
 }
 

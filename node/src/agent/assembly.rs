@@ -50,7 +50,7 @@ use crate::base::clock::Clock;
 use crate::base::identity::Identity;
 use crate::base::systemd::Systemd;
 use crate::consensus::Consensus;
-use crate::features::{Links, Reads, release};
+use crate::features::{Links, Reads, jobs, release};
 use crate::kernel::gate::PacketGate;
 use crate::transport::{Datagram, Directory, Inbound};
 
@@ -191,6 +191,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
         mesh,
         records,
         gate: GateControl::new(parts.gate),
+        guards: jobs::Guards::beside(&parts.run_dir),
         driver: parts.driver,
         carrier: carrier.clone(),
         promise_log,

@@ -29,6 +29,7 @@ pub(crate) fn start(
     tasks: &mut JoinSet<()>,
 ) {
     let Server { config, identity, transport, instance, calls } = server;
+    tasks.spawn(absence::accounting::run(context.clone()));
     tasks.spawn(absence::disks::run(context.clone()));
     tasks.spawn(absence::full_disk::run(context.clone()));
     tasks.spawn(access::run(context.clone()));

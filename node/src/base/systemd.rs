@@ -71,6 +71,11 @@ impl Systemd {
         }
     }
 
+    /// The watchdog begins anew, with this timeout.
+    pub(crate) fn set_watchdog(&self, timeout: Span) {
+        self.send(&format!("WATCHDOG_USEC={}", timeout.as_ms() * 1_000));
+    }
+
     /// Reports that the node has joined the mesh.
     pub(crate) fn joined(&mut self) {
         self.phase = Phase::Joined;

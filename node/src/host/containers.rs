@@ -43,6 +43,36 @@ struct Config {
     labels: Option<BTreeMap<String, String>>,
 }
 
+/// A part of an entry in Docker's list of containers.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Running {
+    names: Vec<String>,
+    labels: Option<BTreeMap<String, String>>,
+    mounts: Option<Vec<Value>>,
+}
+
+impl Running {
+    pub(crate) async fn all() -> io::Result<Vec<Self>> {
+        docker::list().await?.map_or(Ok(Vec::new()), |list| Ok(serde_json::from_str(&list)?))
+    }
+
+    /// Its other names are those of links.
+    pub(crate) fn name(&self) -> &str {
+        let mut names = self.names.iter().map(|name| name.trim_start_matches('/'));
+        names.find(|name| !name.contains('/')).unwrap_or_default()
+    }
+
+    pub(crate) fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.labels.iter().flatten().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// The paths on the server.
+    pub(crate) fn mounts(&self) -> impl Iterator<Item = &str> {
+        self.mounts.iter().flatten().filter_map(|mount| mount.get("Source")?.as_str())
+    }
+}
+
 impl Inspected {
     pub(crate) async fn of(name: &str) -> io::Result<Self> {
         Ok(serde_json::from_str(&docker::inspect(name).await?)?)

@@ -26,6 +26,15 @@ pub(super) async fn inspect(container: &str) -> io::Result<String> {
     }
 }
 
+/// The containers that run, as JSON. `None` on a server without Docker.
+pub(super) async fn list() -> io::Result<Option<String>> {
+    const USUAL_SOCKET: &str = "/run/docker.sock";
+    if !Path::new(USUAL_SOCKET).exists() {
+        return Ok(None);
+    }
+    request(USUAL_SOCKET.as_ref(), "GET /containers/json").await.map(Some)
+}
+
 pub(crate) async fn start(container: &str) -> io::Result<()> {
     match socket_for(container).await {
         Some(socket) => request(socket, &format!("POST /containers/{container}/start")).await.map(drop),

@@ -113,6 +113,8 @@ pub enum Rule {
     JobsWait,
     /// A server says that it is idle only by a look that followed its last permit.
     JobsStopped,
+    /// Frozen jobs go on only if those of no other server can run.
+    JobsThaw,
 
     // Hostile servers.
     /// P3: a node believes only an answer that it has signed itself.

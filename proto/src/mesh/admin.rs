@@ -203,6 +203,9 @@ pub struct Status {
     /// For how long it still refuses every lease, because it may have forgotten a promise.
     #[serde(default, skip_serializing_if = "is_default")]
     pub votes_in_ms: u64,
+    /// What the site neither covers nor leaves out. `None` if it has not looked, or could not.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unaccounted: Option<Vec<crate::features::absence::accounting::Part>>,
 }
 
 impl Status {

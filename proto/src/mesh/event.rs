@@ -230,6 +230,8 @@ pub enum Effect {
     Extend { endpoint: Name, until: Instant },
     /// Close the gate before any later effect, then release the address.
     StopServing { endpoint: Name, serving: Box<Serving> },
+    /// Tell the guard of the endpoint's jobs, before any later effect.
+    TellGuard { endpoint: Name, end: crate::features::jobs::LeaseEnd },
     /// Forward visitors like this from now on.
     Forward(Box<Forwarding>),
     /// On the token server: send the visitors of these endpoints there, and of no others.

@@ -2,6 +2,7 @@
 
 use super::{Effect, Mesh, Now, Task};
 use crate::command::Command;
+use crate::features::absence::accounting::Part;
 use crate::features::absence::observed::OwnDisks;
 use crate::features::access::checks::AccessChecks;
 use crate::features::backup::BackupSeen;
@@ -21,8 +22,8 @@ use crate::features::forwarding::ForwarderSeen;
 use crate::features::integrity;
 use crate::features::integrity::baseline::IntegritySeen;
 use crate::features::integrity::observed::OwnIntegrity;
-use crate::features::jobs::JobsSeen;
 use crate::features::jobs::observed::{OwnJobs, Tenure};
+use crate::features::jobs::{JobsSeen, LeaseEnd};
 use crate::features::notify::{downtime::Downtime, outbox::Outbox, second_sender};
 use crate::features::pages::fetch::Fetched;
 use crate::features::pages::observed::OwnPages;
@@ -93,6 +94,8 @@ pub enum Observation {
         index: u64,
         progress: Progress,
     },
+    /// `None` if this server has not looked, or could not.
+    Unaccounted(Option<Vec<Part>>),
     /// Whether an operator is logged in, or a package manager or Compose runs.
     Work(bool),
     /// Whether cron runs a job just now.
@@ -117,6 +120,8 @@ pub(super) struct Features {
     pub(super) pages: OwnPages,
     pub(super) placement: OwnPlacement,
     release: OwnRelease,
+    /// Passed on to the status unread.
+    pub(super) unaccounted: Option<Vec<Part>>,
     /// Passed on to the reports unread.
     upkeep: UpkeepSeen,
 }
@@ -225,6 +230,10 @@ impl Mesh {
                 }
                 Reaction::BOTH
             }
+            Observation::Unaccounted(parts) => {
+                features.unaccounted = parts;
+                Reaction::NONE
+            }
             Observation::Work(is_under_way) => {
                 features.placement.take_work(now, is_under_way);
                 Reaction::NONE
@@ -265,6 +274,7 @@ impl Mesh {
             upkeep: (upkeep != UpkeepSeen::default()).then(|| Box::new(upkeep)),
             pages: features.pages.seen(now),
             idle: features.jobs.idle(now),
+            freezes: features.jobs.freezing().cloned().collect(),
             ..report
         }
     }
@@ -294,6 +304,9 @@ impl Mesh {
         let tenures = self.serving().keys().filter_map(tenure).collect();
         let mut jobs = core::mem::take(&mut self.features.jobs);
         let orders = jobs.run(self.context(), now, next, &tenures);
+        for (name, serving) in self.serving().iter().filter(|(name, _)| jobs.may_thaw(now, name)) {
+            self.tell_guard(name, LeaseEnd::Is(serving.until), out);
+        }
         out.extend(orders.map(|orders| Effect::Task(Task::Jobs(orders))));
         let mut health = jobs.health(self.context(), now, |name| self.health.checked(name));
         // Peers would take a healthy holder whose gate is closed for a hostile one.

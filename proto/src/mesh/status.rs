@@ -27,6 +27,7 @@ impl Mesh {
             readable: self.upgrading.readable(),
             vendor: String::new(),
             votes_in_ms: self.leases.records().silent_until().since(now.at).as_ms(),
+            unaccounted: self.features.unaccounted.clone(),
         }
     }
 

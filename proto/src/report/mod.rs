@@ -117,6 +117,9 @@ pub struct Report {
     /// Only the token server's: its routing of each endpoint, with the holder that it is for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routes: Vec<(Option<NodeId>, RoutingSeen)>,
+    /// The endpoints whose jobs are frozen here when the lease ends.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub freezes: BTreeSet<Name>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]

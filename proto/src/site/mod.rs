@@ -31,6 +31,7 @@ pub mod service;
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::dns::Dns;
 use crate::features;
+use crate::features::absence::accounting::Accounting;
 use crate::features::abuse::spec::AbuseSpec;
 use crate::features::backup::spec::BackupSpec;
 use crate::features::certificates::spec::CertificateSpec;
@@ -111,6 +112,8 @@ pub struct Site {
     /// By endpoint. One without an entry has the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: BTreeMap<Name, Placement>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub accounting: Option<Accounting>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -218,6 +221,7 @@ impl Site {
         self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
         features::pages::spec::check(self, &mut report_error);
         features::placement::spec::check(self, &mut report_error);
+        self.accounting.iter().for_each(|accounting| accounting.check(&mut report_error));
         features::notify::heartbeat::check(self, &mut report_error);
         features::jobs::spec::check(self, version, &mut report_error);
         features::release::check::check(self, &mut report_error);

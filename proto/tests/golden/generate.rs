@@ -241,6 +241,7 @@ fn report() -> impl Strategy<Value = Report> {
                     idle: Default::default(),
                     routing: Vec::new(),
                     forwarder: None,
+                    freezes: Default::default(),
                 }
             },
         )

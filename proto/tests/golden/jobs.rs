@@ -21,6 +21,11 @@ pub(crate) fn add(samples: &mut Samples) {
     let service = Service { job: Some(job), ..Service::new(name("a"), Check::Tcp { port: 300 }) };
     samples.add("service::Service::job", service, LIMIT);
     samples.add("report::Report::idle", Report { idle: [name("www")].into(), ..reports::full() }, LIMIT);
+    samples.add(
+        "report::Report::freezes",
+        Report { freezes: [name("www")].into(), ..reports::full() },
+        LIMIT,
+    );
     let inspection = Inspection { scheduled: vec!["t".into()], ..hosts::inspection() };
     samples.add("inspection::Inspection::scheduled", inspection, LIMIT);
 }

@@ -7,6 +7,7 @@
 //! Deliberately absent: consensus frames and the files of `node`, which that crate tests.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod accounting;
 mod aliases;
 mod backups;
 mod canonical;
@@ -77,6 +78,7 @@ pub(crate) fn all() -> Samples {
     lengths::add(&mut samples);
     moves::add(&mut samples);
     placement::add(&mut samples);
+    accounting::add(&mut samples);
     samples
 }
 

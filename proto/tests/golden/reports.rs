@@ -130,6 +130,7 @@ fn first() -> Report {
         idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
+        freezes: Default::default(),
     }
 }
 
@@ -166,6 +167,7 @@ pub(crate) fn full() -> Report {
         idle: Default::default(),
         routing: Vec::new(),
         forwarder: None,
+        freezes: Default::default(),
     }
 }
 

@@ -177,6 +177,7 @@ pub(crate) fn site() -> Site {
         pages: Default::default(),
         heartbeats: Default::default(),
         release: None,
+        accounting: None,
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) fn forecast() -> Forecast {
         }],
         certificates: vec![ServedCertificate { host: "example.org".into(), expires_unix_ms: UNIX_MS }],
         stores: Vec::new(),
+        unaccounted: None,
     }
 }
 

@@ -170,6 +170,7 @@ pub(crate) fn status() -> Status {
         readable: BTreeMap::new(),
         vendor: String::new(),
         votes_in_ms: 0,
+        unaccounted: None,
     }
 }
 

@@ -5,13 +5,15 @@ use crate::isolation::others;
 use crate::rebuilds::change_site;
 use crate::restart::shut_down;
 use crate::world::{World, settled, web, www};
-use stead_proto::features::jobs::JobsSeen;
-use stead_proto::features::jobs::permits::{Permit, SUCCESSOR_WAITS};
+use stead_proto::features::jobs::permits::{FROZEN_WITHIN, Permit, SUCCESSOR_WAITS};
 use stead_proto::features::jobs::spec::{Job, JobTarget};
+use stead_proto::features::jobs::{JobsSeen, LeaseEnd};
+use stead_proto::features::placement::spec::Placement;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
+use stead_proto::time::Instant;
 
 const STEP_MS: u64 = 50;
 
@@ -35,12 +37,12 @@ pub(crate) fn run_until(
     stubborn: Option<NodeId>,
     is_done: impl Fn(&World) -> bool,
 ) -> u64 {
-    let mut passed_ms = 0;
+    let (mut passed_ms, freezes) = (0, state(world).freezes_jobs(&www()));
     while passed_ms < ms && !is_done(world) {
         for node in Vec::from_iter(world.nodes.keys().copied()) {
             let Some((serial, _)) = permit(world, node) else { continue };
             let is_idle = !runs(world, node) && stubborn != Some(node);
-            tell(world, node, JobsSeen { serial, is_idle, ..JobsSeen::default() });
+            tell(world, node, JobsSeen { serial, is_idle, freezes, ..JobsSeen::default() });
         }
         world.run_ms(STEP_MS);
         passed_ms += STEP_MS;
@@ -164,5 +166,40 @@ fn an_application_that_starts_slowly_gets_minutes_unless_it_ends_again_and_again
             world.run_ms(1_000);
         }
         assert_eq!(world.holders() == [successor], !crashes);
+    }
+}
+
+/// The same as [`cold`], and the jobs are frozen when the lease ends.
+fn freezing() -> (World, NodeId, NodeId) {
+    let (mut world, holder, successor) = cold();
+    change_site(&mut world, |site| {
+        site.placement.insert(www(), Placement { starts_once: true, ..Placement::default() });
+    });
+    run_until(&mut world, 2_000, None, |_| false);
+    (world, holder, successor)
+}
+
+#[test]
+fn the_successor_of_a_holder_that_freezes_its_jobs_waits_less() {
+    let (mut world, holder, successor) = freezing();
+    world.crash(holder);
+    run_until(&mut world, 5_000, None, |world| world.holders() == [successor]);
+    let waited_ms = run_until(&mut world, 30_000, None, |world| runs(world, successor));
+    assert!(
+        (FROZEN_WITHIN.as_ms() - STEP_MS..FROZEN_WITHIN.as_ms() + 600).contains(&waited_ms),
+        "{waited_ms}"
+    );
+}
+
+#[test]
+fn such_a_holder_keeps_the_lease_while_its_jobs_stop() {
+    for (is_stubborn, wanted_ms) in [(false, 0..1_000), (true, 8_000..9_000)] {
+        let (mut world, holder, successor) = freezing();
+        world.order(Act::Move { endpoint: www(), to: successor });
+        let is_frozen =
+            |world: &World| world.nodes[&holder].decided.lease_ends[&www()] == LeaseEnd::Moves(Instant::ZERO);
+        let kept_ms = run_until(&mut world, 30_000, is_stubborn.then_some(holder), is_frozen);
+        assert!(wanted_ms.contains(&kept_ms), "{kept_ms}");
+        assert!(run_until(&mut world, 30_000, None, |world| runs(world, successor)) <= 1_000);
     }
 }

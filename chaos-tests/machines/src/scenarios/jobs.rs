@@ -18,9 +18,24 @@ const SERVERS: [&str; 2] = ["web1", "web2"];
 const JOBS: [&str; 4] = ["worker", "timer", "container", "command"];
 const SERVICES: &str = "[service.worker]\nrun = 'holder'\nunit = 'worker'\n\n[service.mail]\nrun = 'holder'\nunit = 'mail.timer'\n\n\
                         [service.queue]\nrun = 'holder'\ncontainer = 'queue'\n";
+/// The endpoint then needs a job.
+const NEEDED: (&str, &str) = ("services = [\"web\"]", "services = [\"web\", \"worker\"]\nstart = \"once\"");
 const FAULTS: usize = 50;
+const FAULTS_IF_FROZEN: usize = 20;
 const CUT: &str = r#"nft "add table inet cut; add chain inet cut links { type filter hook forward priority 0; }
     add rule inet cut links iifname p$N drop; add rule inet cut links oifname p$N drop""#;
+
+/// After a holder is lost: the lease, the wait for frozen jobs, and their start. In a handover, two jobs need 5 s to stop.
+const FROZEN_GAP_MAX: f64 = 7.0;
+/// Longer than the lease, and shorter than a permit.
+const BREAK: &str = "systemctl kill --kill-whom main --signal STOP stead; sleep 3; systemctl kill --kill-whom main --signal CONT stead";
+
+/// What becomes of the jobs when the lease ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    Stopped,
+    Frozen,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -41,7 +56,7 @@ struct Run {
     last: f64,
 }
 
-pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
+pub(super) fn play(world: &mut World, ending: Ending) -> anyhow::Result<()> {
     let (laptop, _) = SITE.boot(world)?;
     for server in SERVERS {
         world.machine(server)?.shell()?.run(include_str!("jobs.sh"))?;
@@ -50,6 +65,9 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.enter(DEPLOY)?;
     print!("{}", laptop.shell.run("{ stead doctor || true; } | grep 'mail.timer runs on web1 and web2'")?);
     laptop.extend_site(SERVICES)?;
+    if ending == Ending::Frozen {
+        laptop.edit_site(NEEDED.0, NEEDED.1)?;
+    }
     laptop.enter("stead apply site.toml --yes")?;
     laptop.wait_for("stead status")?;
     laptop.enter("stead services")?;
@@ -58,10 +76,14 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.shell.run("ssh web2 systemctl is-active front")?;
     let begun = uptime()?;
     check_restart(world, &laptop)?;
+    if ending == Ending::Frozen {
+        check_break(world, &laptop)?;
+    }
 
     let others =
         [Fault::KilledAgent, Fault::StoppedAgent, Fault::FrozenAgent, Fault::Partition, Fault::PowerLoss];
-    let faults = others.into_iter().flat_map(|fault| [Fault::Move, fault]).cycle().take(FAULTS);
+    let count = if ending == Ending::Frozen { FAULTS_IF_FROZEN } else { FAULTS };
+    let faults = others.into_iter().flat_map(|fault| [Fault::Move, fault]).cycle().take(count);
     let (mut holder, mut gaps) = ("web1", BTreeMap::new());
     for fault in faults {
         let (since, next) = (uptime()?, if holder == "web1" { "web2" } else { "web1" });
@@ -69,6 +91,9 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
         wait_for_jobs(world, next, since)?;
         let gap = longest_gap(world, since)?;
         println!("{fault:?} on {holder}: no job ran for {gap:.1} s");
+        if ending == Ending::Frozen && !matches!(fault, Fault::Move | Fault::StoppedAgent) {
+            ensure!(gap <= FROZEN_GAP_MAX, "the successor has waited too long");
+        }
         gaps.entry(fault).and_modify(|longest: &mut f64| *longest = longest.max(gap)).or_insert(gap);
         repair(world, fault, holder)?;
         laptop.wait_for_status(HOLDER, next)?;
@@ -76,10 +101,13 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
         holder = next;
     }
     longest_gap(world, begun)?;
-    println!("{FAULTS} faults, and no two runs of a job overlap. The longest gaps, in seconds: {gaps:.1?}");
+    println!("{count} faults, and no two runs of a job overlap. The longest gaps, in seconds: {gaps:.1?}");
 
     println!("the jobs are taken out of site.toml");
     laptop.edit_site(SERVICES, "")?;
+    if ending == Ending::Frozen {
+        laptop.edit_site(NEEDED.1, NEEDED.0)?;
+    }
     laptop.enter("stead apply site.toml --yes")?;
     laptop.wait_for(&format!(
         "ssh {holder} '! ls /etc/systemd/system.control/*/stead.conf && ! systemctl is-active stead-jobs-www'"
@@ -96,6 +124,20 @@ fn check_restart(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
         ensure!(runs(world, job)?.iter().all(|run| run.first < since), "a new run of the {job} has begun");
     }
     Ok(())
+}
+
+/// The holder loses its lease for a moment, and nobody else takes it. Only the command of `if-holder` is ended.
+fn check_break(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
+    laptop.enter("stead drain web2")?;
+    let since = uptime()?;
+    world.machine("web1")?.shell()?.run(BREAK)?;
+    wait_for_jobs(world, "web1", since + 8.0)?;
+    for job in ["worker", "timer", "container"] {
+        ensure!(runs(world, job)?.iter().all(|run| run.first < since), "the {job} has not gone on");
+    }
+    ensure!(runs(world, "command")?.iter().any(|run| run.first > since), "the lease has not ended");
+    laptop.enter("stead undrain web2")?;
+    laptop.wait_for("stead status").map(drop)
 }
 
 fn cause(world: &mut World, laptop: &Laptop, fault: Fault, holder: &str, next: &str) -> anyhow::Result<()> {

@@ -272,6 +272,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::replace(world, &cases::COMPOSE_SHOP),
     ),
     on_trixie(
+        "protect-grown",
+        "A protected server gets a second project: `stead away` says no, and a second `stead protect` covers it",
+        cases::SHARED_PROXY_IMAGES,
+        protect::grown::play,
+    ),
+    on_trixie(
         "life-unit",
         "Ordinary acts on a protected Django site and on its twin; then faults that last",
         cases::SHOP_BEHIND_NGINX_IMAGES,
@@ -307,7 +313,13 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "jobs",
         "Four kinds of job never overlap, through 50 moves and faults",
         &[laptop::IMAGE, jobs::SITE.image, SERVER],
-        jobs::play,
+        |world| jobs::play(world, jobs::Ending::Stopped),
+    ),
+    on_trixie(
+        "jobs-frozen",
+        "The same if they are frozen when the lease ends, and the successor waits less",
+        &[laptop::IMAGE, jobs::SITE.image, SERVER],
+        |world| jobs::play(world, jobs::Ending::Frozen),
     ),
     on_trixie(
         "user-units",

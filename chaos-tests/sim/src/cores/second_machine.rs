@@ -177,6 +177,7 @@ impl World {
             | Effect::ForwardReport(_)
             | Effect::Extend { .. }
             | Effect::StopServing { .. }
+            | Effect::TellGuard { .. }
             | Effect::ResetDeadManTimer
             | Effect::Isolate(_)
             | Effect::Route(_)

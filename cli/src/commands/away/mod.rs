@@ -60,7 +60,7 @@ pub(super) struct AwayArgs {
     /// End the absence now
     #[arg(long, conflicts_with_all = ["time", "start"])]
     end: bool,
-    /// Say yes although a database runs that site.toml does not name
+    /// Say yes although a server has data that site.toml does not cover
     #[arg(long)]
     allow_uncovered_data: bool,
     /// The list of registries that tell when a domain expires; `off` asks none

@@ -2,8 +2,11 @@
 
 use super::*;
 use crate::sample::{self, NOW_UNIX_MS};
+use stead_proto::features::absence::accounting::{Accounting, Part};
 use stead_proto::features::absence::forecast::{Disk, Forecast, Reserve, SecretFile, ServedCertificate};
 use stead_proto::features::absence::stores::Store;
+use stead_proto::features::integrity::baseline::{self, Baseline};
+use stead_proto::features::placement::spec::{Home, Placement};
 use stead_proto::incident::{Incident, IncidentKind, Line};
 use stead_proto::incident_text::IncidentText;
 
@@ -31,6 +34,7 @@ fn with_everything_due_in(days: u64) -> Away {
             Store::Database { product: "MariaDB".into(), unit: Some("mariadb.service".into()) },
             Store::Sqlite("/srv/app/cache.db".into()),
         ],
+        unaccounted: None,
     };
     let registration = Registration { domain: "example.org".into(), expires_unix_ms: in_days(days + 3) };
     let absence = PlannedAbsence {
@@ -127,4 +131,50 @@ fn a_time_is_read_as_people_type_it() {
     for text in ["3", "13w", "2020-01-01", "99999999999999999w", "0d"] {
         assert!(until(text).is_err(), "{text}");
     }
+}
+
+/// The sample mesh, whose site has `a` as its home.
+fn at_home(change: impl Fn(&mut State)) -> crate::agreement::Answers {
+    let mut answers = sample::healthy();
+    for node in 1..=3 {
+        let state = &mut sample::status(&mut answers, node).state;
+        let home = Some(Home { server: sample::name("a"), after_ms: 1 });
+        state.site.placement.insert(sample::name("www"), Placement { home, ..Placement::default() });
+        change(state);
+    }
+    answers
+}
+
+#[test]
+fn with_accounting_only_a_new_look_that_finds_nothing_gives_a_yes() {
+    let mut answers = at_home(|state| state.site.accounting = Some(Accounting::default()));
+    sample::status(&mut answers, 1).unaccounted = Some(Vec::new());
+    sample::status(&mut answers, 2).unaccounted = Some(Vec::new());
+    let new = Some(vec![Part::Container("ntfy".into())]);
+    for (unaccounted, blocks) in [(Some(Vec::new()), false), (new, true), (None, true)] {
+        let forecasts = [(NodeId(1), Forecast { unaccounted, ..Forecast::default() })].into();
+        let away = judge(
+            &Agreement::of(&answers),
+            BTreeMap::new(),
+            PlannedAbsence { forecasts, ..sample::three_weeks() },
+        );
+        assert_eq!(away.findings.iter().any(|item| item.check == "uncovered-data" && item.blocks), blocks);
+    }
+}
+
+#[test]
+fn a_key_that_the_home_no_longer_accepts_is_named() {
+    let baseline = |keys: &[&str]| {
+        let name = |key| ["", "home", "ann", ".ssh", "authorized_keys key "].join("/") + key;
+        let item = baseline::Item { digest: [0; 32], version: String::new() };
+        let items = keys.iter().map(|key| (name(*key), item.clone())).collect();
+        Baseline { revision: 1, is_complete: true, items }.into()
+    };
+    let answers = at_home(|state| {
+        state.baselines.of =
+            [(NodeId(1), baseline(&["kept", "new"])), (NodeId(2), baseline(&["kept", "lost"]))].into();
+    });
+    let advice = view::mesh(&Agreement::of(&answers)).advice;
+    let of_keys = Vec::from_iter(advice.iter().filter(|line| line.contains("SSH key")));
+    assert!(matches!(of_keys[..], [only] if only.contains("lost of ann opens b, but not a")), "{advice:?}");
 }

@@ -38,6 +38,7 @@ pub(super) struct Service {
     pub(super) image: Option<String>,
     pub(super) hostname: Option<String>,
     pub(super) command: Value,
+    pub(super) deploy: Value,
     pub(super) environment: BTreeMap<String, Option<String>>,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) links: Vec<String>,

@@ -6,6 +6,7 @@ use super::plan::{Fate, Job, Place, Plan, Purpose};
 use super::redis::{self, Saving};
 use super::survey::Survey;
 use std::net::Ipv4Addr;
+use stead_proto::features::absence::accounting::{hosts_in, is_label_of_hosts};
 use stead_proto::features::database::bridge::{Bridged, DIRECTORIES, Network, Product};
 use stead_proto::features::database::spec::Installation;
 use stead_proto::features::jobs::spec::JobTarget;
@@ -227,9 +228,7 @@ impl Part<'_> {
         let path = mount
             .and_then(|(_, path)| path.as_deref().ok())
             .map_or(format!("container {name}"), |path| survey.real(path).into());
-        let taken = Vec::from_iter(plan.places.iter().filter_map(|place| {
-            if let Fate::Database(other) = &place.fate { other.network() } else { None }
-        }));
+        let taken = Vec::from_iter(plan.places.iter().filter_map(|place| place.fate.database()?.network()));
         let Some(network) = free_network(routes, &taken) else {
             plan.leave(&path, name, "no private network is free for it");
             return false;
@@ -399,13 +398,9 @@ fn is_setting(mount: &Mount) -> bool {
 
 /// From the labels and variables that Traefik, Caddy and nginx-proxy read.
 fn names_of(service: &Service) -> impl Iterator<Item = String> {
-    let labels = service
-        .labels
-        .iter()
-        .filter(|(key, _)| key.ends_with(".rule") || *key == "caddy")
-        .map(|(_, value)| value.as_str());
-    let words = labels.chain(service.variable("VIRTUAL_HOST")).flat_map(|text| text.split(['`', ',', ' ']));
-    words.filter(|word| word.contains('.') && !word.contains(['/', '(', ')'])).map(str::to_lowercase)
+    let labels =
+        service.labels.iter().filter(|(key, _)| is_label_of_hosts(key)).map(|(_, value)| value.as_str());
+    labels.chain(service.variable("VIRTUAL_HOST")).flat_map(hosts_in)
 }
 
 /// One that no server has a route for.

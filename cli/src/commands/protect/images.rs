@@ -86,12 +86,12 @@ pub(super) fn lacks_host_name(service: &Service) -> bool {
 
 /// A `version` without a number, such as `latest`, counts as the newest.
 fn problem_of(product: Product, version: &str, service: &Service) -> Option<String> {
-    let mut numbers = version.split(['.', '-', '+']).map_while(|part| part.parse::<u16>().ok());
-    let found = [numbers.next().unwrap_or(u16::MAX), numbers.next().unwrap_or(u16::MAX)];
+    let mut numbers = version.split(['.', '-', '+']).map_while(|part| part.parse::<u16>().ok()).fuse();
+    let found: [u16; 3] = std::array::from_fn(|_| numbers.next().unwrap_or(u16::MAX));
     let (is_supported, needed) = match product {
-        Product::Postgres => (found >= [13, 0], "PostgreSQL 13 or later"),
-        Product::MariaDb => (found >= [10, 11], "MariaDB 10.11 or later"),
-        Product::MySql => (([8, 0]..[9, 0]).contains(&found), "MySQL 8.0 to 8.4"),
+        Product::Postgres => (found >= [13, 0, 0], "PostgreSQL 13 or later"),
+        Product::MariaDb => (found >= [10, 11, 0], "MariaDB 10.11 or later"),
+        Product::MySql => (([8, 0, 32]..[9, 0, 0]).contains(&found), "MySQL 8.0.32 to 8.4"),
     };
     let is_set = |name: &str| service.variable(name).is_some_and(|value| !value.is_empty());
     let command = service.command.to_string().replace('_', "-");
@@ -133,11 +133,11 @@ mod tests {
                 "postgres postgres:16-alpine docker.io/library/postgres:17.2 pgvector/pgvector:0.8.0-pg16 postgis/postgis:16-3.4",
             ),
             ("MariaDB", "mariadb:11 mariadb:10.11 mariadb:lts mariadb:10 registry:5000/mariadb"),
-            ("MySQL", "mysql:8 mysql:8.0.33 mysql:8.4@sha256:00"),
+            ("MySQL", "mysql:8 mysql:8.0 mysql:8.0.33 mysql:8.4@sha256:00"),
             ("redis", "redis:7-alpine valkey/valkey:8 bitnami/redis redis/redis-stack-server"),
             (
                 "unsupported",
-                "postgres:12 mariadb:10.6 mysql mysql:5.7 bitnami/postgresql:16 mongo:7 clickhouse/clickhouse-server minio/minio",
+                "postgres:12 mariadb:10.6 mysql mysql:5.7 mysql:8.0.30 bitnami/postgresql:16 mongo:7 clickhouse/clickhouse-server minio/minio",
             ),
             (
                 "other",

@@ -11,6 +11,9 @@ mod certbot;
 mod compose;
 mod containers;
 mod cron;
+mod growth;
+#[cfg(test)]
+mod growth_tests;
 mod images;
 mod native;
 mod output;
@@ -25,6 +28,7 @@ mod rest;
 mod runner;
 mod sharing;
 mod signed;
+mod site_edit;
 mod site_text;
 mod steps;
 mod survey;
@@ -33,6 +37,7 @@ mod survey_tests;
 #[cfg(test)]
 mod tests;
 
+use super::apply::would_change;
 use super::deploy::targets::{context_file, default_directory, ip_of, name_and_destination};
 use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
@@ -52,8 +57,8 @@ use overrides::Managed;
 use plan::{Fate, Plan};
 use runner::{AGAIN, Runner};
 use site_text::{TOKEN_FILE, WEBHOOK_FILE};
-use std::path::PathBuf;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use stead_deploy::servers::{self, Host, Ssh, application};
 use stead_node::base::replace;
 use stead_proto::features::files::spec::Owners;
@@ -74,6 +79,8 @@ domain, and runs a drill. It edits none of your files. Containers are restarted 
 
 Save the token of your DNS service as dns.token first. If the command is interrupted, the site keeps running: run it again, also
 after a change of site.toml. `stead unprotect` undoes it, wherever it has stopped.
+
+Run it again, too, when the server has got a new application, name or volume. It adds that to site.toml, and keeps your edits.
 
 The exit code is 0 if the site can be left alone, and 3 if something is left for you to do, such as naming whom to notify. With --check
 it is 0 if everything would be covered.
@@ -117,7 +124,7 @@ pub(super) struct ProtectArgs {
     /// A Compose service or a unit whose data the site can lose, such as a Redis
     #[arg(long = "cache", value_name = "SERVICE")]
     caches: Vec<String>,
-    /// A row of the plan that shall not be copied, such as a directory of old backups
+    /// A row of the plan that shall not be copied, such as a directory of old backups; later also what `stead status` names
     #[arg(long = "leave-out", value_name = "PATH")]
     left_out: Vec<String>,
     /// Go on although some data is not covered
@@ -180,7 +187,17 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
     let reached = stage_of(&mesh)?;
     let servers = [&first, standby];
     let (goal, file) = match &args.witness {
-        Some(witness) => (Goal::Protect, site_file(args, servers, witness, context.exists()).await?),
+        Some(witness) => {
+            let is_whole = reached == Some(Stage::Whole);
+            if is_whole && args.site.exists() {
+                refuse_older_file(&args.site, settled_state(&mesh)?)?;
+            }
+            let mut file = site_file(args, servers, witness, context.exists()).await?;
+            if is_whole {
+                file = Box::pin(growth::extend(args, servers, witness, &mesh, file)).await?;
+            }
+            (Goal::Protect, file)
+        }
         None if context.exists() => {
             (Goal::Replace, replacement::site_to_keep(args, servers, (&mesh, reached), &open()?).await?)
         }
@@ -287,19 +304,7 @@ fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Pla
 }
 
 fn plan_without(left_out: &[String], survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
-    let routes =
-        [survey.routes.clone(), standby.map(|standby| standby.routes.clone()).unwrap_or_default()].concat();
-    let draft = |is_cold: bool| {
-        let mut plan = Plan { mirrors: is_cold.then_some(Owners::Numbers), ..Plan::default() };
-        containers::add(&mut plan, survey, caches, &routes);
-        plan.mirrors = (is_cold && !native::runs_on_standby(survey)).then_some(Owners::Names);
-        native::add(&mut plan, survey, standby, caches);
-        plan
-    };
-    // A project that has not been started yet has no jobs.
-    let will_have_jobs = survey.containers.is_empty() && !survey.projects.is_empty();
-    let mut plan = draft(will_have_jobs || draft(false).front().is_some());
-    plan.add_certificates(survey);
+    let mut plan = draft_plan(survey, standby, caches);
     left_out.iter().for_each(|path| plan.leave_out(path));
     plan.finish();
     plan.obstacles.extend(survey.panel.iter().map(|path| {
@@ -316,12 +321,34 @@ fn plan_without(left_out: &[String], survey: &Survey, standby: Option<&Survey>, 
     plan
 }
 
+/// It is not finished yet, so rows can still be left out.
+fn draft_plan(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
+    let routes =
+        [survey.routes.clone(), standby.map(|standby| standby.routes.clone()).unwrap_or_default()].concat();
+    let draft = |is_cold: bool| {
+        let mut plan = Plan { mirrors: is_cold.then_some(Owners::Numbers), ..Plan::default() };
+        containers::add(&mut plan, survey, caches, &routes);
+        plan.mirrors = (is_cold && !native::runs_on_standby(survey)).then_some(Owners::Names);
+        native::add(&mut plan, survey, standby, caches);
+        plan
+    };
+    // A project that has not been started yet has no jobs.
+    let will_have_jobs = survey.containers.is_empty() && !survey.projects.is_empty();
+    let mut plan = draft(will_have_jobs || draft(false).front().is_some());
+    plan.add_certificates(survey);
+    plan
+}
+
 /// Why a server cannot be the standby.
 fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
+    let in_use = in_use_by(standby)
+        .map(|what| format!("The standby is not empty: it has {what}. Use a fresh server."));
+    in_use.into_iter().chain(lacks(plan, first, standby)).collect()
+}
+
+/// What the standby would need for the plan.
+fn lacks(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
     let mut reasons = Vec::new();
-    if let Some(what) = in_use_by(standby) {
-        reasons.push(format!("The standby is not empty: it has {what}. Use a fresh server."));
-    }
     let needs_system = !plan.release.units.is_empty()
         || plan
             .places
@@ -390,20 +417,18 @@ async fn site_file(
     let plan = plan_without(&args.left_out, &first.survey, Some(&standby.survey), &args.caches);
     note(&Shown::of(first.name.as_str(), &plan, &first.survey).render());
     let token = path.with_file_name(TOKEN_FILE);
-    let refusal = if !plan.obstacles.is_empty() {
-        Some("the server cannot be protected as it is".into())
-    } else if plan.uncovered().next().is_some() && !args.allow_uncovered_data {
-        Some("some data is not covered. To go on without it, add --leave-out for each row, or --allow-uncovered-data".into())
-    } else {
-        (!token.is_file()).then(|| format!("save the token of your DNS service as {}", token.display()))
-    };
-    if let Some(refusal) = refusal {
-        return Err(Failure::Usage(format!("{refusal}. Nothing was changed.")));
+    refuse_unless_covered(args, &plan)?;
+    if !token.is_file() {
+        let token = token.display();
+        return Err(Failure::Usage(format!(
+            "save the token of your DNS service as {token}. Nothing was changed."
+        )));
     }
     let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
     let mut choices = questions::choices(args, &plan, names).await?;
     choices.addresses =
         [first, standby].iter().filter_map(|server| Some((server.name.clone(), server.address?))).collect();
+    choices.left_out = plan.left_out(&first.survey, &choices.domains);
     let asked = application::statuses(&first.host, plan.ports.contains(&443), &choices.domains).await;
     choices.statuses = asked.map_err(|error| Failure::Failed(error.to_string()))?;
     let parse = |choices: &_| {
@@ -442,6 +467,31 @@ async fn site_file(
     Ok(file)
 }
 
+/// Applying it would undo what somebody has applied since.
+fn refuse_older_file(path: &Path, state: &State) -> Result<(), Failure> {
+    let applied = state.site_history.last().map(|newest| UNIX_EPOCH + Duration::from_millis(newest.unix_ms));
+    let edited = std::fs::metadata(path).and_then(|file| file.modified()).ok();
+    if edited >= applied || !would_change(state, &SiteFile::load(path).map_err(Failure::Problems)?)? {
+        return Ok(());
+    }
+    let shown = path.display();
+    Err(Failure::Failed(format!(
+        "the mesh has a newer site than {shown}. To keep that, save `stead site show` as {shown}. To discard it, run \
+         `stead apply {shown}`. {AGAIN}"
+    )))
+}
+
+fn refuse_unless_covered(args: &ProtectArgs, plan: &Plan) -> Result<(), Failure> {
+    let refusal = if !plan.obstacles.is_empty() {
+        "the server cannot be protected as it is"
+    } else if plan.uncovered().next().is_some() && !args.allow_uncovered_data {
+        "some data is not covered. To go on without it, add --leave-out for each row, or --allow-uncovered-data"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::Usage(format!("{refusal}. Nothing was changed.")))
+}
+
 /// A later run may name the recipient that the first one lacked.
 fn with_recipient(args: &ProtectArgs, file: SiteFile) -> Result<SiteFile, Failure> {
     let Some(url) = args.notify.as_ref().filter(|_| file.site.notify.is_empty()) else { return Ok(file) };
@@ -454,14 +504,14 @@ fn with_recipient(args: &ProtectArgs, file: SiteFile) -> Result<SiteFile, Failur
     Ok(file)
 }
 
-fn write_webhook(site: &std::path::Path, url: &str) -> Result<(), Failure> {
+fn write_webhook(site: &Path, url: &str) -> Result<(), Failure> {
     let path = site.with_file_name(WEBHOOK_FILE);
     replace::file(&path, replace::PRIVATE, format!("{url}\n").as_bytes())
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}. {AGAIN}", path.display())))
 }
 
 /// Keeps one that is there.
-fn write_password(path: &std::path::Path) -> std::io::Result<()> {
+fn write_password(path: &Path) -> std::io::Result<()> {
     let mut secret = zeroize::Zeroizing::new([0; 32]);
     if !path.exists() {
         stead_node::base::random::fill(&mut *secret)?;

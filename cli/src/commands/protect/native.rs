@@ -1,8 +1,10 @@
 //! Adds what runs outside containers to the plan: units, packages, and their directories.
 
 use super::plan::{Fate, Job, Plan};
-use super::survey::{Survey, Unit};
+use super::survey::{Listener, Survey, Unit};
 use super::{cron, people, redis, rest};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_plain_path;
@@ -29,20 +31,8 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
     others.into_iter().for_each(|unit| add_unit(plan, survey, unit, caches));
     people::add(plan, survey, standby);
     redis.into_iter().for_each(|unit| add_unit(plan, survey, unit, caches));
-    for listener in
-        survey.listeners.iter().filter(|listener| listener.is_public && !survey.is_closed(listener))
-    {
-        match (listener.is_tcp, listener.port, listener.unit.as_str()) {
-            (true, port, "ssh.service" | "sshd.service") => plan.ssh_port = Some(port),
-            // Their ports come from the Compose files.
-            (_, _, "docker.service" | "stead.service") | (false, 68 | 546, _) | (true, 22, _) => {}
-            (true, port @ (80 | 443), _) => _ = plan.ports.insert(port),
-            (true, port, unit) if is_job(plan, unit) => _ = plan.other_ports.insert(port),
-            (false, port, unit) if is_job(plan, unit) => plan.add_udp_port(port, unit),
-            (is_tcp, port, _) => {
-                plan.open.insert(format!("{port}{}", if is_tcp { "" } else { "/udp" }));
-            }
-        }
+    for listener in survey.listeners.iter().filter(|listener| listener.is_public) {
+        add_listener(plan, listener, survey.sources(listener));
     }
     if survey.ufw.is_some() || standby.is_some_and(|standby| standby.ufw.is_some()) {
         plan.notes.push("stead will add rules to ufw for its own UDP ports 7832 to 7834, and on the standby for the site's ports.".into());
@@ -77,6 +67,38 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, ca
 /// Whether an application may run without being a job, as one in PHP does.
 pub(super) fn runs_on_standby(survey: &Survey) -> bool {
     survey.units.iter().any(|unit| is_php(&unit.name) || unit.name == "apache2.service")
+}
+
+/// `sources` are those for which ufw opens the port, unless that is everybody.
+fn add_listener(plan: &mut Plan, listener: &Listener, sources: Option<BTreeSet<&str>>) {
+    let Listener { is_tcp, port, unit, .. } = listener;
+    let rule = format!("{port}{}", if *is_tcp { "" } else { "/udp" });
+    match (is_tcp, *port, unit.as_str(), sources) {
+        (.., Some(sources)) if sources.is_empty() => {}
+        (true, port, "ssh.service" | "sshd.service", _) => plan.ssh_port = Some(port),
+        // Their ports come from the Compose files.
+        (_, _, "docker.service" | "stead.service", _) | (false, 68 | 546, ..) | (true, 22, ..) => {}
+        (true, port @ (80 | 443), _, sources) => {
+            if plan.ports.insert(port) && sources.is_some() {
+                plan.notes.push(format!("ufw opens port {port} only for some, but the standby will take everybody's visits, and pass them on. Limit it in [firewall]."));
+            }
+        }
+        // The standby would pass everybody on, so such a port does not move with the site.
+        (.., Some(sources)) => {
+            for source in sources {
+                let is_address =
+                    source.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok());
+                if is_address {
+                    plan.open.insert(format!("{rule} from {source}"));
+                } else if plan.open.insert(rule.clone()) {
+                    plan.notes.push(format!("ufw opens port {rule} only on {source}, but the standby will open it for everybody. Limit it in [firewall]."));
+                }
+            }
+        }
+        (true, port, unit, None) if is_job(plan, unit) => _ = plan.other_ports.insert(port),
+        (false, port, unit, None) if is_job(plan, unit) => plan.add_udp_port(port, unit),
+        (.., None) => _ = plan.open.insert(rule),
+    }
 }
 
 fn is_job(plan: &Plan, unit: &str) -> bool {

@@ -122,6 +122,10 @@ impl<'a> Managed<'a> {
                 hosts.extend(names.map(|host| format!("{host}:{}", bridged.network.gateway())));
             }
         }
+        if service.deploy.get("restart_policy").is_some() {
+            // It would win over `restart`.
+            keys.push(("deploy", "{ restart_policy: !reset null }".into()));
+        }
         let mounts =
             Vec::from_iter(self.certificates.iter().filter(|(of, _)| *of == name).map(|(_, mount)| mount));
         keys.extend((!mounts.is_empty()).then(|| ("volumes", json!(mounts).to_string())));

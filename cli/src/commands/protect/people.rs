@@ -17,7 +17,15 @@ pub(super) fn of(survey: &Survey) -> impl Iterator<Item = &Account> {
 
 /// `standby` is unknown in a check.
 pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>) {
-    let names = Vec::from_iter(of(survey).map(|account| &account.name));
+    let is_there =
+        |name: &&String| standby.is_some_and(|it| it.accounts.iter().any(|other| other.name == **name));
+    let (there, names): (Vec<_>, Vec<_>) = of(survey).map(|account| &account.name).partition(is_there);
+    if !there.is_empty() {
+        plan.notes.push(format!(
+            "The standby has the account {} already, which keeps its password and any keys.",
+            list(&there)
+        ));
+    }
     if !names.is_empty() {
         plan.notes.push(format!(
             "The standby will get the login of {}, with the same keys, password and groups.",

@@ -4,14 +4,17 @@
 //! What stead does not know how to copy is named as not covered.
 
 use super::certbot::Served;
+use super::compose::Container;
 use super::sharing;
 use super::survey::{Lineage, Survey};
 use std::collections::{BTreeMap, BTreeSet};
+use stead_proto::features::absence::accounting::Part;
 use stead_proto::features::database::spec::{Engine, Installation};
 use stead_proto::features::files::spec::{Owners, overlaps_system};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::limits::{BACKUPS_MAX, CERTIFICATES_MAX, DATABASES_MAX, FILES_MAX, RELEASE_NAMES_MAX};
+use stead_proto::roster::bounded_text;
 use stead_proto::site::values::{is_plain_path, is_within, parent_of};
 
 /// Outside containers, Caddy runs on both servers, and each may renew a certificate.
@@ -130,6 +133,24 @@ impl Plan {
                 .obstacles
                 .push(format!("--leave-out names {path}, which is not in the first column above.")),
         }
+    }
+
+    /// What the agents will find, and the site shall not cover. `domains` are the names that it serves.
+    pub(super) fn left_out(&self, survey: &Survey, domains: &[String]) -> BTreeSet<String> {
+        let is_copied = |fate: &Fate| fate.is_backed_up() || *fate == Fate::Release;
+        let rows = self.places.iter().filter(|place| !is_copied(&place.fate)).map(|place| place.path.clone());
+        let names = self.names.iter().map(|name| name.to_lowercase());
+        let names = names.filter(|name| !domains.contains(name) && !name.contains('*'));
+        let running =
+            survey.containers.iter().filter(|container| container.is_running()).map(Container::name);
+        let is_managed = |name: &&str| {
+            let mut databases = self.places.iter().filter_map(|place| place.fate.database()?.bridged());
+            self.jobs.iter().any(|job| job.target.name() == *name)
+                || databases.any(|it| it.container == *name)
+        };
+        let containers =
+            running.filter(|name| !is_managed(name)).map(|name| Part::Container(name.into()).label());
+        rows.chain(names).chain(containers).map(|label| bounded_text(&label)).collect()
     }
 
     /// For a port of a job. Only TCP is forwarded.
@@ -260,11 +281,7 @@ impl Plan {
         self.places.sort_by_key(|place| place.fate.order());
         let (mut engines, mut count) = (Vec::new(), 0);
         for place in self.places.iter_mut().filter(|place| place.fate.is_backed_up()) {
-            let engine = if let Fate::Database(installation) = &place.fate {
-                Some(installation.engine())
-            } else {
-                None
-            };
+            let engine = place.fate.database().map(Installation::engine);
             if engine == Some(Engine::MariaDb) && engines.contains(&Engine::MariaDb) {
                 place.fate = Fate::Uncovered("a site has only one MariaDB or MySQL".into());
             } else if engine.is_some() && engines.len() >= DATABASES_MAX {
@@ -318,6 +335,10 @@ impl Place {
 }
 
 impl Fate {
+    pub(super) const fn database(&self) -> Option<&Installation> {
+        if let Self::Database(installation) = self { Some(installation) } else { None }
+    }
+
     pub(super) const fn is_directory(&self) -> bool {
         matches!(self, Self::Directory { .. } | Self::Mirror { .. })
     }

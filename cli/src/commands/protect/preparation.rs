@@ -6,7 +6,7 @@ use super::overrides::Managed;
 use super::people;
 use super::signed::{names_directory, names_stand_in};
 use super::steps::Steps;
-use crate::commands::shared::setup::Goal;
+use crate::commands::shared::setup::{Goal, Stage};
 use crate::progress;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_deploy::servers::accounts::{self, Logins};
@@ -96,8 +96,29 @@ impl Steps<'_> {
         Ok(())
     }
 
+    pub(super) async fn prepare_projects(&self, reached: Stage) -> Result<(), RemoteError> {
+        for managed in self.projects() {
+            if self.goal == Goal::Protect {
+                application::write_override(
+                    &self.first.host,
+                    &managed.project.override_file(),
+                    &managed.text(),
+                )
+                .await?;
+            }
+            self.make_volumes_and_networks(&managed).await?;
+        }
+        if reached == Stage::Whole && !self.projects().is_empty() {
+            // The next sync makes the containers too.
+            let shared = self.site().files.values().map(|spec| spec.directory());
+            let volumes = shared.filter(|path| is_within(path, &self.first.survey.docker_root));
+            application::mark_as_used(&self.standby.host, &Vec::from_iter(volumes)).await?;
+        }
+        Ok(())
+    }
+
     /// Docker would give a volume that it finds there to root.
-    pub(super) async fn make_volumes_and_networks(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
+    async fn make_volumes_and_networks(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
         let mut commands = Vec::new();
         for (key, volume) in managed.config.volumes.iter().filter(|(_, volume)| volume.driver_opts.is_empty())
         {

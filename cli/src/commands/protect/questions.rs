@@ -14,7 +14,7 @@ use stead_deploy::servers::ssh::quoted;
 use stead_node::dns::{LookupError, NameServers};
 use stead_proto::site::Site;
 
-/// Without `addresses`, `cnames` and `reload`.
+/// Without `addresses`, `cnames`, `reload` and `left_out`.
 pub(super) async fn choices(
     args: &ProtectArgs,
     plan: &Plan,
@@ -52,18 +52,8 @@ pub(super) async fn choices(
         }
     };
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
-    Ok(Choices {
-        statuses: Default::default(),
-        cnames: Default::default(),
-        servers,
-        addresses: [].into(),
-        domains,
-        dns: dns.to_lowercase(),
-        zone,
-        dns_server: args.dns_server.clone(),
-        webhook: webhook(args).await?,
-        reload: Vec::new(),
-    })
+    let (dns, dns_server, webhook) = (dns.to_lowercase(), args.dns_server.clone(), webhook(args).await?);
+    Ok(Choices { servers, domains, dns, zone, dns_server, webhook, ..Choices::default() })
 }
 
 /// stead leaves a CNAME record alone, so such a name cannot be the main one. If no name server answers, `stead deploy` says so.

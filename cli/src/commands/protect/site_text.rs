@@ -2,17 +2,19 @@
 
 use super::certbot::Served;
 use super::plan::{Fate, Place, Plan};
+use crate::features::absence;
 use crate::features::database::section::keys_of;
 use crate::features::files::section::word_for;
 use crate::site_file::toml_text::{Lines, key, list, quoted};
 use crate::stored_text::setup::PROTECTED_SITE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use stead_proto::features::absence::accounting::Accounting;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::limits::{NAME_BYTES_MAX, SERVICES_MAX};
 use stead_proto::site::values::is_within;
-use stead_proto::site::{Reload, dns};
+use stead_proto::site::{Reload, Site, dns};
 
 pub(super) const ENDPOINT: &str = "www";
 pub(super) const TOKEN_FILE: &str = "dns.token";
@@ -21,7 +23,7 @@ pub(super) const WEBHOOK_FILE: &str = "notify.url";
 const FIRST_DATABASE_PORT: u16 = 6_432;
 
 /// What a plan does not know.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Choices {
     /// The first server, the standby and the witness.
     pub(super) servers: [String; 3],
@@ -39,6 +41,8 @@ pub(super) struct Choices {
     pub(super) webhook: Option<String>,
     /// The words of a command that makes the containers of a new release.
     pub(super) reload: Vec<String>,
+    /// For `[accounting]`.
+    pub(super) left_out: BTreeSet<String>,
 }
 
 /// The sections so far.
@@ -70,8 +74,9 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         &[("last_server", "true".into())],
     );
     text.certificates(plan, choices);
-    text.data(plan, choices);
+    text.data(plan, choices, FIRST_DATABASE_PORT);
     text.release(plan, choices);
+    text.text += &accounting_section(choices.left_out.clone());
     text.text.extend(choices.webhook.as_deref().map(notify_section));
     if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
         text.section("", "watch", &[("ssh_port", port.to_string())]);
@@ -85,6 +90,66 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
         &[("allow", allow)],
     );
     text.text
+}
+
+/// The sections for a plan that has only what `site` lacks, and the services that its endpoint then needs too.
+pub(super) fn additions(plan: &Plan, choices: &Choices, site: &Site) -> (String, Vec<String>) {
+    let mut text = Text::default();
+    let data = site.databases.keys().chain(site.files.keys()).chain(site.backups.keys());
+    text.names.extend(data.chain(site.configuration.keys()).map(|name| format!("data {name}")));
+    text.names.extend(site.services.keys().map(|name| format!("service {name}")));
+    text.names.extend(site.certificates.keys().map(|name| format!("certificate {name}")));
+    for (name, service) in &site.services {
+        text.jobs.extend(service.job.as_ref().map(|job| (job.target.clone(), name.to_string())));
+    }
+    text.services(plan, choices);
+    let needed = text.front_pages(plan, choices);
+    text.certificates(plan, choices);
+    let last_port = site.databases.values().map(|spec| spec.port).max();
+    text.data(plan, choices, last_port.map_or(FIRST_DATABASE_PORT, |port| port.saturating_add(1)));
+    (text.text, needed)
+}
+
+pub(super) fn accounting_section(leave_out: BTreeSet<String>) -> String {
+    let section = absence::section::write(&Accounting { leave_out });
+    format!("\n# `stead status` names whatever the site does not cover, except these.\n{section}")
+}
+
+/// An entry of `aliases`.
+pub(super) fn alias(name: &str, choices: &Choices) -> String {
+    if choices.cnames.contains(name) {
+        format!("{{ host = {}, dns = false }}", quoted(name))
+    } else {
+        quoted(name)
+    }
+}
+
+/// The lists of `[release]`, by their keys. `earlier` are the paths that it has already.
+pub(super) fn release_lists(
+    plan: &Plan,
+    choices: &Choices,
+    earlier: &[&str],
+) -> [(&'static str, Vec<String>); 5] {
+    let (code, others): (Vec<_>, Vec<_>) = plan.places.iter().partition(|place| place.fate == Fate::Release);
+    let paths = Vec::from_iter(code.iter().map(|place| place.path.clone()));
+    let is_inside = |path: &str| {
+        paths.iter().map(String::as_str).chain(earlier.iter().copied()).any(|outer| is_within(path, outer))
+    };
+    // The release leaves out shared files by itself.
+    let own = others.into_iter().filter(|place| !place.fate.is_files() && is_inside(&place.path));
+    let renewed = ordered(plan, choices).flat_map(Served::renewed_paths);
+    let ignore = BTreeSet::from_iter(own.flat_map(Place::paths).chain(renewed));
+    [
+        ("paths", paths),
+        ("ignore", Vec::from_iter(ignore)),
+        ("packages", plan.release.packages.iter().cloned().collect()),
+        ("units", plan.release.units.iter().cloned().collect()),
+        ("images", plan.release.images.iter().cloned().collect()),
+    ]
+}
+
+fn front_page_url(plan: &Plan) -> &'static str {
+    if plan.ports.contains(&443) { "https://127.0.0.1:443/" } else { "http://127.0.0.1:80/" }
 }
 
 pub(super) fn notify_section(webhook: &str) -> String {
@@ -120,7 +185,7 @@ pub(super) fn ordered<'a>(plan: &'a Plan, choices: &'a Choices) -> impl Iterator
 impl Text {
     /// Returns those that the endpoint needs.
     fn services(&mut self, plan: &Plan, choices: &Choices) -> Vec<String> {
-        let url = if plan.ports.contains(&443) { "https://127.0.0.1:443/" } else { "http://127.0.0.1:80/" };
+        let url = front_page_url(plan);
         let host = quoted(choices.domains.first().map_or("", String::as_str));
         let check = [
             ("check", format!("{{ http = \"{url}\", host = {host}, expect = [200, 499] }}")),
@@ -161,13 +226,14 @@ impl Text {
             self.jobs.push((job.target.clone(), name));
         }
         if plan.front().is_some() {
-            needed.extend(self.front_pages(url, plan, choices));
+            needed.extend(self.front_pages(plan, choices));
         }
         needed
     }
 
     /// A proxy answers 404 for an application that does not run. Returns the names of the services.
-    fn front_pages(&mut self, url: &str, plan: &Plan, choices: &Choices) -> Vec<String> {
+    fn front_pages(&mut self, plan: &Plan, choices: &Choices) -> Vec<String> {
+        let url = front_page_url(plan);
         let (mut names, mut comment) =
             (Vec::new(), "On that server, the front page of each name must work as it does today.");
         let known = choices.domains.iter().filter_map(|domain| choices.statuses.get_key_value(domain));
@@ -203,13 +269,7 @@ impl Text {
             quoted(zone)
         );
         let mut keys = Vec::from_iter(domains.first().map(|host| ("host", quoted(host))));
-        let aliases = Vec::from_iter(domains.iter().skip(1).map(|name| {
-            if choices.cnames.contains(name) {
-                format!("{{ host = {}, dns = false }}", quoted(name))
-            } else {
-                quoted(name)
-            }
-        }));
+        let aliases = Vec::from_iter(domains.iter().skip(1).map(|name| alias(name, choices)));
         keys.extend((!aliases.is_empty()).then(|| ("aliases", format!("[{}]", aliases.join(", ")))));
         keys.extend([
             ("ports", format!("{:?}", Vec::from_iter(plan.ports.iter().chain(&plan.other_ports)))),
@@ -248,9 +308,9 @@ impl Text {
         }
     }
 
-    fn data(&mut self, plan: &Plan, choices: &Choices) {
+    fn data(&mut self, plan: &Plan, choices: &Choices, first_port: u16) {
         let [first, standby, witness] = choices.servers.clone();
-        let (on, mut ports) = (("on", list(&[first, standby.clone()])), FIRST_DATABASE_PORT..);
+        let (on, mut ports) = (("on", list(&[first, standby.clone()])), first_port..);
         for place in plan.places.iter().filter(|place| place.fate.is_backed_up()) {
             let (mut keys, mut proof) = (vec![on.clone()], list(std::slice::from_ref(&standby)));
             let file = place.path.trim_end_matches("/_data").rsplit('/').next().unwrap_or_default();
@@ -302,25 +362,7 @@ impl Text {
     }
 
     fn release(&mut self, plan: &Plan, choices: &Choices) {
-        let paths = |is_release: bool| {
-            plan.places.iter().filter(move |place| (place.fate == Fate::Release) == is_release)
-        };
-        let is_inside = |path: &str| paths(true).any(|outer| is_within(path, &outer.path));
-        // The release leaves out shared files by itself.
-        let own = paths(false).filter(|place| !place.fate.is_files() && is_inside(&place.path));
-        let ignore = own.flat_map(Place::paths);
-        let lists = [
-            ("paths", Vec::from_iter(paths(true).map(|place| place.path.clone()))),
-            (
-                "ignore",
-                Vec::from_iter(BTreeSet::from_iter(
-                    ignore.chain(ordered(plan, choices).flat_map(Served::renewed_paths)),
-                )),
-            ),
-            ("packages", plan.release.packages.iter().cloned().collect()),
-            ("units", plan.release.units.iter().cloned().collect()),
-            ("images", plan.release.images.iter().cloned().collect()),
-        ];
+        let lists = release_lists(plan, choices, &[]);
         let mut keys = Vec::from_iter(
             lists.iter().filter(|(_, all)| !all.is_empty()).map(|(key, all)| (*key, list(all))),
         );

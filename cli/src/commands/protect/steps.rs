@@ -28,17 +28,18 @@ use crate::words::span;
 use crate::{progress, view};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use stead_deploy::servers::{Host, RemoteError, application};
 use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
+use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::report::Report;
 use stead_proto::roster::Standing;
 use stead_proto::site::Site;
-use stead_proto::site::values::is_within;
+use stead_proto::state::State;
 
 /// For a restart of a database, or of a service.
 const SOON: Duration = Duration::from_secs(120);
@@ -97,6 +98,10 @@ impl Steps<'_> {
 
         let session = &open()?;
         let start = self.start(session).await?;
+        if goal == Goal::Protect && start.reached == Stage::Whole && self.has_grown(session).await? {
+            note("\nCopy what is new to the standby");
+            Box::pin(self.add_new_parts(session, start)).await?;
+        }
         let is_edited = goal == Goal::Protect && self.apply_edits(session, start.reached).await?;
         let progress = Progress { goal, stage: Some(start.reached), is_edited };
         if is_edited && Step::CopyFiles.is_done(progress) {
@@ -163,23 +168,34 @@ impl Steps<'_> {
         Ok(Then::GoOn)
     }
 
+    /// A drained standby is what an interrupted [`Self::add_new_parts`] leaves.
+    async fn has_grown(&self, session: &Session) -> Result<bool, Failure> {
+        let answers = session.ask().await;
+        let state = settled_state(&Agreement::of(&answers))?;
+        Ok(has_more(self.site(), &state.site) || self.is_standby_drained(state))
+    }
+
+    /// The steps of the first run, without its interim versions: the rest of the site stays as it is. It cannot move meanwhile.
+    async fn add_new_parts(&self, session: &Session, start: Start) -> Result<(), Failure> {
+        self.drain(session, true).await?;
+        self.prepare_for_agents().await.map_err(failed)?;
+        self.prepare_projects(start.reached).await.map_err(failed)?;
+        if would_change(settled_state(&Agreement::of(&session.ask().await))?, self.file)? {
+            self.apply_file(session, self.path, FailingChecks::Allow).await?;
+        }
+        self.copy_release_and_files(session, start).await?;
+        self.adopt_databases(session, start.reached).await?;
+        self.copy_databases(session, start).await
+    }
+
     /// Applies the stage that the mesh has reached again, if the operator has changed his file since. Returns whether he has.
     async fn apply_edits(&self, session: &Session, reached: Stage) -> Result<bool, Failure> {
         let answers = session.ask().await;
-        let (state, shown) = (settled_state(&Agreement::of(&answers))?, self.path.to_string_lossy());
+        let state = settled_state(&Agreement::of(&answers))?;
         let interim = if reached < Stage::Whole { Some(self.interim_file(reached)?) } else { None };
         let path = interim.as_ref().map_or(self.path, InterimFile::path);
         if !would_change(state, &SiteFile::load(path).map_err(Failure::Problems)?)? {
             return Ok(false);
-        }
-        let applied =
-            state.site_history.last().map(|newest| UNIX_EPOCH + Duration::from_millis(newest.unix_ms));
-        let edited = std::fs::metadata(self.path).and_then(|file| file.modified()).ok();
-        if reached == Stage::Whole && edited < applied {
-            return Err(Failure::Failed(format!(
-                "the mesh has a newer site than {shown}. To keep that, save `stead site show` as {shown}. To discard it, run \
-                 `stead apply {shown}`. {AGAIN}"
-            )));
         }
         // In these stages, no check can move the site.
         let is_harmless = matches!(reached, Stage::Copies | Stage::Databases);
@@ -226,22 +242,8 @@ impl Steps<'_> {
         let (standby, reached) = (self.standby, start.reached);
         self.drain(session, true).await?;
         self.wait_for_certificates(session).await?;
-        for managed in self.projects() {
-            if reached < Stage::Whole {
-                let file = managed.project.override_file();
-                application::write_override(&self.first.host, &file, &managed.text())
-                    .await
-                    .map_err(failed)?;
-            }
-            self.make_volumes_and_networks(&managed).await.map_err(failed)?;
-        }
+        self.prepare_projects(reached).await.map_err(failed)?;
         self.mount_certificates().await.map_err(failed)?;
-        if reached == Stage::Whole && !self.projects().is_empty() {
-            // This sync makes the containers too.
-            let shared = Vec::from_iter(self.site().files.values().map(|spec| spec.directory()));
-            let volumes = shared.into_iter().filter(|path| is_within(path, &self.first.survey.docker_root));
-            application::mark_as_used(&standby.host, &Vec::from_iter(volumes)).await.map_err(failed)?;
-        }
         self.apply(session, Stage::Copies, reached).await?;
         self.copy_files(session, start).await?;
         if self.goal == Goal::Replace {
@@ -436,14 +438,19 @@ impl Steps<'_> {
 
     async fn drain(&self, session: &Session, is_wanted: bool) -> Result<(), Failure> {
         let (answers, name) = (session.ask().await, &self.standby.name);
-        let member = Agreement::of(&answers).state().and_then(|state| state.member_named(name.as_str()));
-        let is_drained = member.is_some_and(|member| member.standing == Standing::Drained);
+        let is_drained = Agreement::of(&answers).state().is_some_and(|state| self.is_standby_drained(state));
         if is_wanted && !is_drained {
             self.runner.expect_success("drain", drain::drain(session, &DrainArgs::of(name.clone()))).await?;
         } else if is_drained && !is_wanted {
             self.runner.expect_success("undrain", drain::undrain(session, name)).await?;
         }
         Ok(())
+    }
+
+    fn is_standby_drained(&self, state: &State) -> bool {
+        state
+            .member_named(self.standby.name.as_str())
+            .is_some_and(|member| member.standing == Standing::Drained)
     }
 
     async fn apply(&self, session: &Session, stage: Stage, reached: Stage) -> Result<(), Failure> {
@@ -501,6 +508,19 @@ impl Drop for InterimFile {
 /// One of the names that this command chooses itself.
 pub(super) fn name(text: &str) -> Result<Name, Failure> {
     text.parse().map_err(|error| Failure::Usage(format!("{text}: {error}")))
+}
+
+/// Whether `site` has jobs or data that `earlier` lacks.
+pub(super) fn has_more(site: &Site, earlier: &Site) -> bool {
+    let mut jobs = site.services.values().filter_map(|service| service.job.as_ref());
+    jobs.any(|job| job.target != JobTarget::Check && !has_job(earlier, &job.target))
+        || site.databases.keys().any(|name| !earlier.databases.contains_key(name))
+        || site.files.keys().any(|name| !earlier.files.contains_key(name))
+        || site.certificates.keys().any(|name| !earlier.certificates.contains_key(name))
+}
+
+fn has_job(site: &Site, target: &JobTarget) -> bool {
+    site.services.values().any(|service| service.job.as_ref().is_some_and(|job| job.target == *target))
 }
 
 fn report_of<'a>(mesh: &'a Agreement<'_>, server: &Server) -> Option<&'a Report> {

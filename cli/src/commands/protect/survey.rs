@@ -8,6 +8,8 @@ use crate::exit::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::cron::{Guard, guard_of};
 
+const ANYWHERE: &str = "Anywhere";
+
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// Such as `debian 13`.
@@ -22,8 +24,8 @@ pub(super) struct Survey {
     pub(super) listeners: Vec<Listener>,
     /// By TCP port: the programs that somebody has started in a login.
     pub(super) strays: BTreeMap<u16, String>,
-    /// If ufw closes the ports: what its rules open, such as `80,443/tcp`.
-    pub(super) ufw: Option<Vec<String>>,
+    /// If ufw closes the ports: what its rules open, such as `80,443/tcp`, each with a source, an interface or [`ANYWHERE`].
+    pub(super) ufw: Option<Vec<(String, String)>>,
     pub(super) accounts: Vec<Account>,
     /// A path that only a control panel has.
     pub(super) panel: Option<String>,
@@ -173,7 +175,7 @@ impl Survey {
                 self.listeners.push(Listener { is_tcp, is_public: !is_local, port, unit: unit.into() });
             }
             ["stray", port, program] => _ = self.strays.insert(port.parse().ok()?, program.into()),
-            ["ufw", ports] => self.ufw.get_or_insert_default().push(ports.into()),
+            ["ufw", ports, source] => self.ufw.get_or_insert_default().push((ports.into(), source.into())),
             ["account", name, uid, is_person, home] => {
                 let (name, uid, home) = (name.into(), uid.parse().ok()?, home.into());
                 self.accounts.push(Account { name, uid, is_person: is_person == "1", home });
@@ -254,9 +256,9 @@ impl Survey {
         Some(())
     }
 
-    /// Whether ufw lets nobody reach the port. A rule without a port may open any.
-    pub(super) fn is_closed(&self, listener: &Listener) -> bool {
-        let opens = |rule: &String| {
+    /// Whom ufw lets reach the port; `None` for everybody. A rule without a port may open any.
+    pub(super) fn sources(&self, listener: &Listener) -> Option<BTreeSet<&str>> {
+        let opens = |(rule, _): &&(String, String)| {
             let (ports, protocol) = rule.split_once('/').unwrap_or((rule, ""));
             let has_port = |range: &str| {
                 let (first, last) = range.split_once(':').unwrap_or((range, range));
@@ -267,7 +269,9 @@ impl Survey {
                 && protocol != if listener.is_tcp { "udp" } else { "tcp" }
                 && ports.split(',').any(has_port)
         };
-        self.ufw.as_ref().is_some_and(|rules| !rules.iter().any(opens))
+        let sources =
+            BTreeSet::from_iter(self.ufw.as_ref()?.iter().filter(opens).map(|(_, source)| source.as_str()));
+        (!sources.contains(ANYWHERE)).then_some(sources)
     }
 
     pub(super) fn real<'a>(&'a self, path: &'a str) -> &'a str {

@@ -89,6 +89,15 @@ fn the_container_of_another_store_is_covered_if_a_new_one_would_find_its_data() 
 }
 
 #[test]
+fn the_override_also_ends_a_restart_policy_under_deploy() {
+    let mut config = shop();
+    config["services"]["app"]["deploy"] = json!({ "restart_policy": { "condition": "any" } });
+    let (survey, plan) = planned(&config, "");
+    let text = Managed::all(&survey, &site_of(&plan).site)[0].text();
+    assert_eq!(text.matches("deploy: { restart_policy: !reset null }").count(), 1, "{text}");
+}
+
+#[test]
 fn what_php_writes_outside_containers_is_no_mirror() {
     let php = "unit|php8.4-fpm.service|0|php8.4-fpm.service|php\nplace|/srv/uploads|d|33|0|2|8|0\nfound|/srv/uploads";
     let site = site_of(&planned(&shop(), php).1).site;
@@ -235,14 +244,29 @@ fn a_container_for_dumps_is_no_database() {
 fn a_port_that_ufw_closes_stays_closed_on_the_standby() {
     let ports = |rules: &str| {
         let lines = "unit|shop.service|1|shop.service|shop\nlistener|tcp|0.0.0.0|443|shop.service\nlistener|tcp|0.0.0.0|8000|shop.service";
-        Vec::from_iter(plan_for(&survey(&format!("{lines}\n{rules}")), None, &[]).other_ports)
+        let plan = plan_for(&survey(&format!("{lines}\n{rules}")), None, &[]);
+        (Vec::from_iter(plan.other_ports), Vec::from_iter(plan.open).join(", "))
     };
-    for open in ["", "ufw|8000", "ufw|80,7000:9000/tcp", "ufw|Anywhere"] {
-        assert_eq!(ports(open), [8000], "{open}");
+    for open in
+        ["", "ufw|8000|Anywhere", "ufw|80,7000:9000/tcp|Anywhere", "ufw|8000|10.0.0.1\nufw|Anywhere|Anywhere"]
+    {
+        assert_eq!(ports(open), (vec![8000], String::new()), "{open}");
     }
-    for closed in ["ufw|", "ufw|\nufw|80,443/tcp", "ufw|8000/udp"] {
-        assert!(ports(closed).is_empty(), "{closed}");
+    for (rules, allowed) in [
+        ("ufw||Anywhere\nufw|80,443/tcp|Anywhere", ""),
+        ("ufw|8000/udp|Anywhere", ""),
+        ("ufw|8000/tcp|192.0.2.7\nufw|Anywhere|10.0.0.0/8", "8000 from 10.0.0.0/8, 8000 from 192.0.2.7"),
+    ] {
+        assert_eq!(ports(rules), (vec![], allowed.into()), "{rules}");
     }
+}
+
+#[test]
+fn the_plan_promises_no_keys_for_an_account_that_the_standby_has() {
+    let first = survey("account|ann|1000|1|/srv/ann\naccount|bob|1001|1|/srv/bob");
+    let notes = plan_for(&first, Some(&survey("account|bob|1001|1|/srv/bob")), &[]).notes;
+    let promise = notes.iter().find(|note| note.contains("the same keys")).unwrap();
+    assert!(promise.contains("ann") && !promise.contains("bob"), "{notes:?}");
 }
 
 #[test]
@@ -394,7 +418,7 @@ fn a_broken_answer_is_refused_without_showing_its_secrets() {
     );
 }
 
-fn shop() -> Value {
+pub(super) fn shop() -> Value {
     let volume = |source, target| json!([{ "type": "volume", "source": source, "target": target }]);
     json!({
         "services": {
@@ -412,7 +436,7 @@ fn shop() -> Value {
     })
 }
 
-fn container(name: &str, service: Option<&str>, image: &str) -> Value {
+pub(super) fn container(name: &str, service: Option<&str>, image: &str) -> Value {
     let labels = service.map(
         |service| json!({ "com.docker.compose.project": "shop", "com.docker.compose.service": service }),
     );
@@ -421,7 +445,7 @@ fn container(name: &str, service: Option<&str>, image: &str) -> Value {
 }
 
 /// Every service of the project runs. Later `lines` replace earlier facts.
-fn planned(config: &Value, lines: &str) -> (Survey, Plan) {
+pub(super) fn planned(config: &Value, lines: &str) -> (Survey, Plan) {
     let services = config["services"].as_object().unwrap().iter().map(|(name, service)| {
         let image = service["image"].as_str().unwrap();
         format!(
@@ -439,12 +463,12 @@ fn planned(config: &Value, lines: &str) -> (Survey, Plan) {
 }
 
 /// A `|` stands for a tab.
-fn survey(lines: &str) -> Survey {
+pub(super) fn survey(lines: &str) -> Survey {
     let lines = lines.lines().map(|line| line.trim_start().replace('|', "\t") + "\n");
     Survey::parse(&(String::from_iter(lines) + "end\n")).unwrap()
 }
 
-fn site_of(plan: &Plan) -> SiteFile {
+pub(super) fn site_of(plan: &Plan) -> SiteFile {
     let choices = Choices {
         cnames: ["blog.example.org".into()].into(),
         statuses: [("www.example.org".into(), 200)].into(),
@@ -458,6 +482,7 @@ fn site_of(plan: &Plan) -> SiteFile {
         dns_server: None,
         webhook: Some("https://ntfy.sh/topic".into()),
         reload: vec!["/bin/true".into()],
+        left_out: [].into(),
     };
     SiteFile::parse("site.toml", &site_text::write(plan, &choices)).unwrap()
 }

@@ -53,11 +53,13 @@ pub(super) fn all(agreement: &Agreement<'_>, state: &State, kept: &Kept<'_>) -> 
             ));
             continue;
         }
-        steps.push(format!(
-            "Point the application to the own port of the database {name}. Until then systemd passes port {port} on; afterwards run \
-             `systemctl disable --now database-port-{port}.socket`.",
-            port = spec.port
-        ));
+        let (port, command) =
+            (spec.port, format!("`systemctl disable --now database-port-{}.socket`", spec.port));
+        steps.push(if spec.is_direct {
+            format!("Run {command}, unless something still reaches the database {name} at port {port}.")
+        } else {
+            format!("Point the application to the own port of the database {name}. Until then systemd passes port {port} on; afterwards run {command}.")
+        });
     }
     steps.extend(for_others(agreement, state, kept.member));
     for (_, host) in site.endpoints.values().flat_map(|spec| spec.domains()) {

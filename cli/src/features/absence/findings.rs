@@ -1,13 +1,18 @@
 //! Names the data that no other server would have after a takeover.
 
 use crate::findings::{APPLY, Facts, PlannedAbsence};
-use crate::json::Severity::{Advice, Risk};
+use crate::json::Severity::{Advice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind};
 use crate::words::list;
 use std::collections::BTreeSet;
+use stead_proto::features::absence::accounting::{PARTS_MAX, Part};
 use stead_proto::features::absence::stores::{Store, uncovered};
+use stead_proto::id::NodeId;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    if facts.state.site.accounting.is_some() {
+        return of_accounting(facts);
+    }
     let Some(absence) = facts.absence else { return Vec::new() };
     let mut all = Vec::new();
     for (node, forecast) in &absence.forecasts {
@@ -16,6 +21,43 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         all.extend(stores.into_iter().map(|store| (*node, store)));
     }
     facts.group(all).into_iter().map(|(store, servers)| finding(absence, store, servers)).collect()
+}
+
+/// Only the servers on which the operator works count. What else a standby has is its provider's.
+fn of_accounting(facts: &Facts<'_>) -> Vec<Finding> {
+    let Facts { state, agreement, absence, .. } = facts;
+    let is_worked_on = |node: &NodeId| {
+        let mut endpoints = state.site.endpoints.keys();
+        endpoints.any(|name| [agreement.holding(name).holder, state.home_of(name)].contains(&Some(*node)))
+    };
+    let severity = if absence.is_some_and(|absence| absence.allows_uncovered_data) { Advice } else { Risk };
+    let mut found = Vec::new();
+    for (node, status) in facts.statuses().filter(|(node, _)| is_worked_on(node)) {
+        let (server, forecast) =
+            (state.name_of(node), absence.and_then(|absence| absence.forecasts.get(&node)));
+        let finding = match forecast.map_or(&status.unaccounted, |forecast| &forecast.unaccounted) {
+            Some(parts) if parts.is_empty() => continue,
+            Some(parts) => {
+                let labels = Vec::from_iter(parts.iter().take(PARTS_MAX).map(Part::label));
+                let text = format!(
+                    "The site does not cover this on {server}, so a move would lose it: {}.",
+                    labels.join(", ")
+                );
+                severity.finding(Kind::UncoveredData, text).remedy(
+                    "Run your `stead protect` command again. Add --leave-out for each that the site does not need.",
+                )
+            }
+            None => {
+                let severity = if forecast.is_some() { severity } else { Unchecked };
+                let text = format!("Whether {server} has anything that the site does not cover is unknown.");
+                severity
+                    .finding(Kind::UncoveredData, text)
+                    .remedy("Check that Docker and systemd answer there.")
+            }
+        };
+        found.push(finding.on(&server));
+    }
+    found
 }
 
 /// Only a database server makes the answer no, because the others are often caches.

@@ -1,3 +1,4 @@
-//! What `stead away` finds on the servers themselves.
+//! What `stead away` and `stead status` find on the servers themselves.
 
 pub(crate) mod findings;
+pub(crate) mod section;

@@ -20,8 +20,8 @@ pub use write::write;
 
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use crate::features::{
-    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
-    placement, rebuild, release, status_page,
+    absence, abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify,
+    pages, placement, rebuild, release, status_page,
 };
 use std::path::Path;
 use stead_proto::codec::versions::MeshVersion;
@@ -134,6 +134,9 @@ impl SiteFile {
         }
         if let Some(table) = root.get("release").and_then(|value| value.table()) {
             site.release = Some(Box::new(release::section::read(&table)));
+        }
+        if let Some(table) = root.get("accounting").and_then(|value| value.table()) {
+            site.accounting = Some(absence::section::read(&table));
         }
         if let Some(table) = root.get("rebuild").and_then(|value| value.table()) {
             site.rebuild = rebuild::section::read(&table).map(Box::new);

@@ -4,8 +4,8 @@
 
 use super::{charter, endpoint, guard, service, tokens, watch};
 use crate::features::{
-    abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify, pages,
-    rebuild, release, status_page,
+    absence, abuse, backup, certificates, configuration, database, fence, files, firewall, integrity, notify,
+    pages, rebuild, release, status_page,
 };
 use stead_proto::site::Site;
 
@@ -28,6 +28,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.heartbeats.iter().map(|(name, it)| notify::section::write_heartbeat(name, it)));
     sections.extend(site.configuration.iter().map(|(name, spec)| configuration::section::write(name, spec)));
     sections.extend(site.release.as_deref().map(release::section::write));
+    sections.extend(site.accounting.as_ref().map(absence::section::write));
     sections.extend(site.rebuild.as_deref().map(rebuild::section::write));
     sections.extend(site.status.as_deref().map(status_page::section::write));
     sections.extend(site.abuse.as_deref().map(abuse::section::write));

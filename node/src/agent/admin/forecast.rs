@@ -16,7 +16,7 @@ use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
 use crate::api::{self, Api, Failure, unix_ms};
-use crate::features::absence::{disks, stores};
+use crate::features::absence::{accounting, disks, stores};
 use crate::features::certificates::Leaf;
 use crate::features::rebuild::secrets;
 use crate::features::{blocking, locks};
@@ -27,18 +27,14 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(2);
 pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Result<Forecast, JoinError> {
     let certificates = if state.is_server(me) { certificates(&state.site).await } else { Vec::new() };
     let paths = disks::paths(&data_dir, &state, me).await;
+    let unaccounted = accounting::look(me, state.clone()).await;
     blocking(move || {
-        let own = state.site.files.iter().filter(|(name, _)| state.files_servers(name).contains(&me));
-        let mirrors: Vec<_> = own
-            .filter_map(|(_, spec)| {
-                Some(stores::Mirrored { path: Path::new(&spec.path), exclude: &spec.mirror()?.exclude })
-            })
-            .collect();
         Ok(Forecast {
             disks: disks::forecast(&data_dir, paths),
             secrets: secret_files(&state, me),
             certificates,
-            stores: if state.is_server(me) { stores::find(Path::new("/"), &mirrors) } else { Vec::new() },
+            stores: if state.is_server(me) { stores::of_this_server(&state, me) } else { Vec::new() },
+            unaccounted,
         })
     })
     .await

@@ -15,7 +15,7 @@ use std::time::Duration;
 use stead_proto::admin::{Answer, FallbackSeen, Request};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::recovery::Part;
 use stead_proto::site::tokens::TokenUse;
 use stead_proto::state::State;
@@ -97,6 +97,11 @@ impl Admin {
             Request::Forecast if requester == Requester::Operator => {
                 let state = self.state.borrow().clone();
                 let forecast = Box::pin(forecast::of(self.me, self.data_dir.clone(), state)).await;
+                if let Ok(forecast) = &forecast {
+                    // `stead status` then says the same.
+                    let _ =
+                        self.events.try_send(Observation::Unaccounted(forecast.unaccounted.clone()).into());
+                }
                 forecast.map_or_else(
                     |error| unavailable(error.to_string()),
                     |forecast| Answer::Forecast(Box::new(forecast)),

@@ -32,6 +32,7 @@ use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
 use crate::base::clock::Clock;
 use crate::base::systemd::Systemd;
+use crate::features::jobs::Guards;
 use crate::log_events;
 use crate::transport::Directory;
 
@@ -45,6 +46,7 @@ pub(crate) struct EventLoop {
     pub(crate) mesh: Mesh,
     pub(crate) records: RecordsFile,
     pub(crate) gate: GateControl,
+    pub(crate) guards: Guards,
     pub(crate) driver: DriverHandle,
     pub(crate) carrier: Arc<dyn Carrier>,
     pub(crate) promise_log: PromiseLog,
@@ -143,6 +145,7 @@ impl EventLoop {
                 Effect::Serve { endpoint, serving } => self.serve(endpoint, *serving, &mut news),
                 Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
                 Effect::StopServing { endpoint, serving } => self.release(endpoint, *serving),
+                Effect::TellGuard { endpoint, end } => self.guards.tell(&endpoint, end, self.clock.now()),
                 Effect::Forward(forwarding) => drop(self.forwarding.send_replace(forwarding.into())),
                 Effect::Route(destinations) => self.driver.tell(DriverJob::Route(destinations)),
                 Effect::ResetDeadManTimer => self.dead_man_timer.reset(self.clock.now()),

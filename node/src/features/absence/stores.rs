@@ -9,7 +9,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use stead_proto::features::absence::stores::Store;
+use stead_proto::id::NodeId;
 use stead_proto::roster::bounded_text;
+use stead_proto::state::State;
 
 const STORES_MAX: usize = 64;
 /// Of each process. A database is opened early, so it has a low number.
@@ -38,13 +40,21 @@ const DATABASE_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 
 /// A mirror of this server.
-pub(crate) struct Mirrored<'a> {
-    pub(crate) path: &'a Path,
-    pub(crate) exclude: &'a [String],
+struct Mirrored<'a> {
+    path: &'a Path,
+    exclude: &'a [String],
 }
 
-/// Blocks while it reads every process's descriptors. `root` is `/`, except in tests. What one of the `mirrors` copies is left out.
-pub(crate) fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
+/// Blocks while it reads every process's descriptors. What a mirror copies is left out.
+pub(crate) fn of_this_server(state: &State, me: NodeId) -> Vec<Store> {
+    let own = state.site.files.iter().filter(|(name, _)| state.files_servers(name).contains(&me));
+    let mirrors = own.filter_map(|(_, spec)| {
+        Some(Mirrored { path: Path::new(&spec.path), exclude: &spec.mirror()?.exclude })
+    });
+    find(Path::new("/"), &Vec::from_iter(mirrors))
+}
+
+fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
     let mut stores = BTreeSet::new();
     for process in entries(&root.join("proc")) {
         let Ok(group) = fs::read_to_string(process.join("cgroup")) else { continue };
@@ -79,7 +89,7 @@ pub(crate) fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
     stores.into_iter().map(|(store, _)| store).take(STORES_MAX).collect()
 }
 
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub(super) fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 

@@ -1,15 +1,17 @@
 //! The guard: a transient unit that keeps the jobs of one endpoint running while the permit is valid. In a planned move,
-//! it then waits for them to end.
+//! it then waits for them to end. Where the site asks for that, it freezes them when the lease ends.
 //!
-//! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that is frozen.
+//! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that hangs.
 
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use stead_proto::features::jobs::permits::{SUCCESSOR_WAITS, WATCHDOG};
+use stead_proto::features::jobs::permits::{FREEZE_WATCHDOG, SUCCESSOR_WAITS, WATCHDOG};
+use stead_proto::time;
 use tokio::time::sleep;
 
+use super::cgroups::{self, Freeze};
 use super::place::{Place, remove};
 use super::programs::{self, Programs};
 use super::start_once::StartOnce;
@@ -21,28 +23,74 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How often jobs that have stopped are started again.
 const START_EVERY: Duration = Duration::from_secs(5);
 
+/// Keeps systemd's watchdog quiet, and the jobs frozen while they must stand still.
+struct Watch {
+    systemd: Systemd,
+    /// The end of the lease that the watchdog was last set for.
+    lease_end: Option<time::Instant>,
+    is_frozen: bool,
+}
+
+impl Watch {
+    fn new() -> Self {
+        Self { systemd: Systemd::of_this_process(clock::now()), lease_end: None, is_frozen: false }
+    }
+
+    async fn until(&mut self, place: &Place, is_over: impl Fn() -> bool) -> io::Result<()> {
+        while !is_over() {
+            self.look(place)?;
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    fn look(&mut self, place: &Place) -> io::Result<()> {
+        let (now, lease_end) = (clock::now(), place.lease_end());
+        if !place.freeze_marker().exists() {
+            self.systemd.turned(now);
+            // It may begin with that at any time. Other servers rely on it from then on, so it never ends it.
+            if now < lease_end && should_freeze(place) {
+                std::fs::write(place.freeze_marker(), "")?;
+            }
+        } else if lease_end <= now {
+            // A job that was being started has a cgroup only at a later look.
+            Freeze::WithoutLease.begin(place)?;
+            self.systemd.set_watchdog(WATCHDOG);
+            (self.is_frozen, self.lease_end) = (true, None);
+        } else if self.lease_end.replace(lease_end) != Some(lease_end) {
+            self.systemd.set_watchdog(lease_end.since(now).plus(FREEZE_WATCHDOG));
+            if std::mem::take(&mut self.is_frozen) {
+                Freeze::WithoutLease.end(place);
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The main process of the unit. `directory` is that of the endpoint.
 ///
 /// # Errors
 /// If it cannot write there.
 pub async fn run(directory: &Path) -> io::Result<()> {
-    let (place, mut systemd) = (Place(directory.into()), Systemd::of_this_process(clock::now()));
-    systemd.ready();
+    let (place, mut watch) = (Place(directory.into()), Watch::new());
+    if should_freeze(&place) {
+        std::fs::write(place.freeze_marker(), "")?;
+    } else {
+        remove(&place.freeze_marker())?;
+    }
+    // The agent looks for that marker as soon as the unit has started.
+    watch.systemd.ready();
     if !place.has_valid_permit() {
         return Ok(());
     }
-    let watch = async {
-        while place.has_valid_permit() && !place.programs().is_empty() {
-            systemd.turned(clock::now());
-            sleep(LOOK_EVERY).await;
-        }
-    };
     let keep_running = async {
         let (mut started, mut due) = (Programs::default(), Instant::now());
         let mut once = StartOnce::default();
         loop {
             let programs = place.programs();
-            if !mark_if_ready(&place)? {
+            if place.must_stand_still() {
+                remove(&place.marker())?;
+            } else if !mark_if_ready(&place)? {
                 (started, once) = Default::default();
             } else if programs.starts_once {
                 once.step(&programs).await;
@@ -56,24 +104,18 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     };
     let kept: io::Result<()> = tokio::select! {
         biased;
-        () = watch => Ok(()),
+        ended = watch.until(&place, || !place.has_valid_permit() || place.programs().is_empty()) => ended,
         failure = keep_running => failure,
         // The jobs go on if this fails.
         Ok(()) = pause::serve(&place) => Ok(()),
     };
-    pause::thaw(&place);
+    Freeze::ForSnapshot.end(&place);
     kept?;
     remove(&place.marker())?;
-    let watch = async {
-        while place.may_finish() {
-            systemd.turned(clock::now());
-            sleep(LOOK_EVERY).await;
-        }
-    };
     let programs = place.programs();
     tokio::select! {
         biased;
-        () = watch => Ok(()),
+        ended = watch.until(&place, || !place.may_finish() || place.must_stand_still()) => ended,
         () = programs.finish() => Ok(()),
     }
 }
@@ -84,13 +126,36 @@ pub async fn run(directory: &Path) -> io::Result<()> {
 /// If they could be started again, or a unit has not got its own timeout back.
 pub async fn stop(directory: &Path) -> io::Result<()> {
     let place = Place(directory.into());
-    pause::thaw(&place);
+    Freeze::ForSnapshot.end(&place);
     // Another server may write to the mirrors before the next guard here.
     let removed = remove(&place.marker())
         .and(place.mirrors().iter().try_for_each(|mirror| remove(&place.ready_marker(mirror))));
     let programs = place.programs();
-    programs.stop().await;
+    let lease_ends = async {
+        while !place.must_stand_still() {
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    let stop_with_lease = async {
+        Freeze::WithoutLease.end(&place);
+        programs.stop().await;
+    };
+    tokio::select! {
+        biased;
+        () = lease_ends => {
+            // They are killed in any case.
+            let _ = Freeze::WithoutLease.begin(&place);
+            programs.kill_frozen().await;
+            Freeze::WithoutLease.end(&place);
+            programs.stop().await;
+        }
+        () = stop_with_lease => {}
+    }
     removed.and(programs.restore_timeouts().await)
+}
+
+fn should_freeze(place: &Place) -> bool {
+    place.programs().freezes && cgroups::can_freeze()
 }
 
 /// Returns whether jobs may start. Who takes a mirror away from them then waits until the marker is gone, so the last check follows it.

@@ -58,17 +58,13 @@ pub async fn run(
         _ => return Err(Error::Endpoint(known)),
     };
     let _in_use = place.enter()?;
-    if !place.has_valid_permit() || !place.are_mirrors_ready() {
+    if !place.has_valid_permit() || !place.are_mirrors_ready() || place.must_stand_still() {
         return Ok(End::NotHolder);
     }
     let (mut terminate, mut interrupt, mut hang_up) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
     let mut running = Program::start(Command::new(name).args(arguments))?;
-    let permitted = async {
-        while place.has_valid_permit() {
-            sleep(LOOK_EVERY).await;
-        }
-    };
+    let permitted = wait_until(|| place.must_stand_still() || !place.has_valid_permit());
     tokio::select! {
         () = running.ended() => {
             running.kill();
@@ -79,8 +75,19 @@ pub async fn run(
         _ = interrupt.recv() => {}
         _ = hang_up.recv() => {}
     }
-    running.stop_within(Duration::from_millis(KILL_AFTER.as_ms())).await;
+    tokio::select! {
+        biased;
+        // A program is killed when it is dropped.
+        () = wait_until(|| place.must_stand_still()) => {}
+        () = running.stop_within(Duration::from_millis(KILL_AFTER.as_ms())) => {}
+    }
     Ok(End::Stopped)
+}
+
+async fn wait_until(is_so: impl Fn() -> bool) {
+    while !is_so() {
+        sleep(LOOK_EVERY).await;
+    }
 }
 
 #[cfg(test)]
@@ -116,5 +123,12 @@ mod tests {
             place.set_permit(Permit::Stop, &[]).unwrap();
         };
         assert_eq!(tokio::join!(shell(None, "sleep 600"), revoke).0.unwrap(), End::Stopped);
+
+        place.set_permit(Permit::Run(clock::now()), &[]).unwrap();
+        let (begun, marker) = (clock::now(), place.freeze_marker());
+        let ends_lease = format!("trap '' TERM; touch {}; sleep 600", marker.display());
+        assert_eq!(shell(None, &ends_lease).await.unwrap(), End::Stopped);
+        assert!(clock::now().since(begun) < KILL_AFTER, "without a lease, it gets no time to stop");
+        assert_eq!(shell(None, "exit 7").await.unwrap(), End::NotHolder);
     }
 }

@@ -3,6 +3,7 @@
 //! **Invariant.** Only the guard and `stead if-holder` start jobs, and both watch the permit themselves. A frozen agent can neither
 //! keep a job running nor start one late.
 
+mod cgroups;
 mod command_line;
 mod control;
 mod drop_ins;
@@ -18,6 +19,7 @@ mod writers;
 
 pub(crate) use command_line::CommandLine;
 pub(crate) use pause::PAUSE_MAX;
+pub(crate) use place::Guards;
 pub(crate) use programs::stop_for_now;
 pub(crate) use writers::{Writers, definition_files};
 
@@ -31,7 +33,6 @@ use stead_proto::features::jobs::permits::{Order, Permit};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Observation;
 use stead_proto::roster::bounded_text;
-use stead_proto::site::Site;
 use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::watch;
@@ -102,8 +103,13 @@ async fn place_permits(
 
 async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receiver<Option<AllPlaced>>) {
     let (mut published, mut ordered_at) = (BTreeMap::new(), std::time::Instant::now());
+    let mut earlier = None;
     loop {
         let (state, all) = (context.states.borrow_and_update().clone(), placed.borrow_and_update().clone());
+        // Whatever has ended the pause. With the age of an earlier order, a Redis that has just begun to save would be killed.
+        if std::mem::replace(&mut earlier, all.clone()) != all {
+            ordered_at = std::time::Instant::now();
+        }
         let mut pause = Duration::MAX;
         if let Some(all) = all {
             let found = keep_all(root, &state, context.me, &all, ordered_at.elapsed()).await;
@@ -127,9 +133,8 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
             !newest.site.endpoints.keys().any(|name| name.as_str() == endpoint)
         });
         tokio::select! {
-            changed = placed.changed() => match changed {
-                Ok(()) => ordered_at = std::time::Instant::now(),
-                Err(_) => return,
+            changed = placed.changed() => if changed.is_err() {
+                return;
             },
             () = context.pause(Some(pause)) => {}
         }
@@ -147,9 +152,7 @@ async fn keep_all(
     let (site, mut found, mut markers) = (&state.site, BTreeMap::new(), BTreeMap::new());
     for (endpoint, order) in orders {
         let place = Place::new(root, endpoint.as_str());
-        // A sync makes containers anew, and does not start them.
-        let starts_once = site.starts_once(endpoint) && !state.is_installing_release(me);
-        let (seen, programs) = keep(&place, order, site, endpoint, starts_once).await;
+        let (seen, programs) = keep(&place, order, state, me, endpoint).await;
         if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {
             programs.kill().await;
         }
@@ -169,10 +172,11 @@ async fn keep_all(
 async fn keep(
     place: &Place,
     order: &Placed,
-    site: &Site,
+    state: &State,
+    me: NodeId,
     endpoint: &Name,
-    starts_once: bool,
 ) -> (JobsSeen, Programs) {
+    let site = &state.site;
     let jobs = Vec::from_iter(site.jobs_of(endpoint));
     // A permit that expires during the look could still have started a job.
     let had_permit = place.has_valid_permit();
@@ -187,7 +191,9 @@ async fn keep(
         runs.extend(found.run.map(|run| ((*name).clone(), run)));
         problems.extend(found.problem.map(|problem| ((*name).clone(), bounded_text(&problem))));
     }
-    programs.starts_once = starts_once;
+    // A sync makes containers anew, and does not start them.
+    programs.starts_once = site.starts_once(endpoint) && !state.is_installing_release(me);
+    programs.freezes = state.freezes_jobs(endpoint);
     programs.keep_container_ids(place.programs());
     let steered = steer(place, order.permit, &programs, is_running).await;
     if let Some(failure) = order.failure.clone().or(steered.as_ref().err().map(ToString::to_string)) {
@@ -200,13 +206,19 @@ async fn keep(
         || is_guarded
         || place.is_in_use()
         || matches!(order.permit, Permit::Run(_)));
-    (JobsSeen { serial: order.serial, is_idle, inherited: order.inherited, problems, runs }, programs)
+    let freezes = place.freeze_marker().exists();
+    (
+        JobsSeen { serial: order.serial, is_idle, inherited: order.inherited, problems, runs, freezes },
+        programs,
+    )
 }
 
 /// Starts the guard, or stops what runs without one. Returns whether a guard runs.
 async fn steer(place: &Place, permit: Permit, programs: &Programs, is_running: bool) -> io::Result<bool> {
     place.set_programs(programs)?;
     if programs.is_empty() {
+        // Nobody tells the end of the lease any more, so it would stop each `stead if-holder`.
+        place::remove(&place.freeze_marker())?;
         return Ok(false);
     }
     let is_guarded = guard::is_running(place).await?;

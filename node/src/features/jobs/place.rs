@@ -8,7 +8,9 @@
 //! | `guarded` | exists while the guard runs. No unit of a job starts without it |
 //! | `mirrors` | a link whose target lists the endpoint's mirrors, with commas |
 //! | `ready-NAME` | exists while that mirror is ready for the jobs. Nothing starts unless all are |
-//! | `pause`, `frozen.json` | the guard's socket for pauses, and what it has frozen |
+//! | `pause`, `frozen.json` | the guard's socket for pauses, and what it has frozen for one |
+//! | `lease-end` | a link like `permit`, with the end of the last lease under which the jobs may run |
+//! | `freezes`, `without-lease.json` | exists if nothing may run after that end; what the guard has frozen then |
 //!
 //! A running command holds a shared lock on the directory. The files outlast an upgrade, so their formats do not change.
 
@@ -17,7 +19,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use stead_proto::features::jobs::LeaseEnd;
 use stead_proto::features::jobs::permits::{Permit, is_valid};
+use stead_proto::id::Name;
 use stead_proto::time::Instant;
 
 use super::programs::Programs;
@@ -26,11 +30,35 @@ use crate::base::{clock, replace};
 
 const PERMIT: &str = "permit";
 const FINISH: &str = "finish";
+const LEASE_END: &str = "lease-end";
 const MIRRORS: &str = "mirrors";
 const PROGRAMS: &str = "programs.json";
 
 #[derive(Debug)]
 pub(super) struct Place(pub(super) PathBuf);
+
+/// The directories of all endpoints, for the event loop. They are on a tmpfs, so it does not wait.
+#[derive(Debug)]
+pub(crate) struct Guards(PathBuf);
+
+impl Guards {
+    pub(crate) fn beside(run_dir: &Path) -> Self {
+        Self(root_beside(run_dir))
+    }
+
+    /// Without a directory there is no permit either.
+    pub(crate) fn tell(&self, endpoint: &Name, end: LeaseEnd, now: Instant) {
+        let place = Place::new(&self.0, endpoint.as_str());
+        let told = match end {
+            LeaseEnd::Moves(_) if place.lease_end() <= now => return,
+            LeaseEnd::Moves(at) | LeaseEnd::Is(at) => place.set_instant(LEASE_END, at),
+        };
+        // A missing link counts as an end in the past, and its removal needs no space.
+        if told.is_err() {
+            let _ = remove(&place.0.join(LEASE_END));
+        }
+    }
+}
 
 /// Only root can enter the run directory itself.
 pub(super) fn root_beside(run_dir: &Path) -> PathBuf {
@@ -70,6 +98,23 @@ impl Place {
         self.permit().is_some_and(|permit| is_valid(permit, clock::now()))
     }
 
+    pub(super) fn lease_end(&self) -> Instant {
+        self.instant(LEASE_END).unwrap_or(Instant::ZERO)
+    }
+
+    pub(super) fn has_lease(&self) -> bool {
+        clock::now() < self.lease_end()
+    }
+
+    pub(super) fn freeze_marker(&self) -> PathBuf {
+        self.0.join("freezes")
+    }
+
+    /// Whether other servers rely on it that nothing runs here now.
+    pub(super) fn must_stand_still(&self) -> bool {
+        self.freeze_marker().exists() && !self.has_lease()
+    }
+
     pub(super) fn set_permit(&self, permit: Permit, mirrors: &[String]) -> io::Result<()> {
         if !self.0.exists() {
             fs::create_dir_all(&self.0)?;
@@ -78,9 +123,7 @@ impl Place {
                 .take(2)
                 .try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o755)))?;
         }
-        let set = |name, at: Instant| {
-            replace::volatile_link(&self.0.join(name), Path::new(&at.as_ns().to_string()))
-        };
+        let set = |name, at| self.set_instant(name, at);
         let unset = |name| remove(&self.0.join(name));
         if self.mirrors() != mirrors {
             replace::volatile_link(&self.0.join(MIRRORS), Path::new(&format!(",{}", mirrors.join(","))))?;
@@ -131,6 +174,10 @@ impl Place {
         File::open(&self.0).is_ok_and(|directory| directory.try_lock().is_err())
     }
 
+    fn set_instant(&self, name: &str, at: Instant) -> io::Result<()> {
+        replace::volatile_link(&self.0.join(name), Path::new(&at.as_ns().to_string()))
+    }
+
     fn instant(&self, name: &str) -> Option<Instant> {
         Some(Instant::from_ns(fs::read_link(self.0.join(name)).ok()?.to_str()?.parse().ok()?))
     }
@@ -139,4 +186,28 @@ impl Place {
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_does_not_thaw_the_jobs() {
+        let directory = tempfile::tempdir().unwrap();
+        let guards = Guards::beside(&directory.path().join("run"));
+        let (place, at) = (Place::new(&guards.0, "www"), Instant::from_ns);
+        place.set_permit(Permit::Wait, &[]).unwrap();
+        for (now, end, result) in [
+            (1, LeaseEnd::Moves(at(3)), 0),
+            (1, LeaseEnd::Is(at(3)), 3),
+            (2, LeaseEnd::Moves(at(4)), 4),
+            (4, LeaseEnd::Moves(at(6)), 4),
+            (5, LeaseEnd::Is(at(7)), 7),
+            (6, LeaseEnd::Moves(Instant::ZERO), 0),
+        ] {
+            guards.tell(&"www".parse().unwrap(), end, at(now));
+            assert_eq!(place.lease_end(), at(result), "{end:?} at {now}");
+        }
+    }
 }

@@ -33,6 +33,9 @@ pub(super) struct Programs {
     container_ids: Vec<String>,
     #[serde(default)]
     pub(super) starts_once: bool,
+    /// Whether a guard should begin to freeze them at the end of the lease.
+    #[serde(default)]
+    pub(super) freezes: bool,
 }
 
 pub(super) struct Found {
@@ -171,6 +174,18 @@ impl Programs {
             stop_timeouts::restore(unit).await?;
         }
         Ok(())
+    }
+
+    /// A thaw then lets only the stores run.
+    pub(super) async fn kill_frozen(&self) {
+        let (_, others) = self.split();
+        let kill_units = async {
+            // Otherwise systemd would restart them.
+            others.ask_units_to_stop().await;
+            others.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
+        };
+        let containers = others.containers.iter().map(|name| run("docker", ["kill", name]));
+        tokio::join!(kill_units, join_all(containers));
     }
 
     /// For a store that has had its time.

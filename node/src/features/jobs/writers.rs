@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::control::run;
 use super::place::{self, Place};
-use super::{execs, pause};
+use super::{cgroups, execs, pause};
 use crate::host::containers::Inspected;
 
 const STOP_WITHIN: Duration = Duration::from_secs(20);
@@ -72,7 +72,7 @@ impl Writers {
     }
 
     pub(crate) fn processes(&self) -> Vec<u32> {
-        pause::processes(&self.place)
+        cgroups::processes(&self.place)
     }
 
     pub(crate) fn is_exec_starting(&self) -> bool {

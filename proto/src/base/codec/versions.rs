@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 19;
+const NEWEST: u8 = 20;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -339,6 +339,10 @@ pub const ADDED: &[Added] = &[
     Added { version: 19, to: "Entry", name: "details" },
     Added { version: 19, to: "CertificateSpec", name: "certbot" },
     Added { version: 19, to: "Condition", name: "NewNames" },
+    Added { version: 20, to: "Site", name: "accounting" },
+    Added { version: 20, to: "Status", name: "unaccounted" },
+    Added { version: 20, to: "Forecast", name: "unaccounted" },
+    Added { version: 20, to: "Report", name: "freezes" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -1,5 +1,6 @@
 //! What may run out or expire on one server. Only `stead away` reads it; no decision of the mesh depends on it.
 
+use super::accounting::Part;
 use super::stores::Store;
 use crate::codec::versions::is_default;
 use crate::limits::DAY_MS;
@@ -19,6 +20,9 @@ pub struct Forecast {
     /// The places in which its applications keep data.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stores: Vec<Store>,
+    /// As in its status, but by a new look.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unaccounted: Option<Vec<Part>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

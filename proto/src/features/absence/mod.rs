@@ -1,5 +1,6 @@
 //! An absence of the operator: what could run out in it, and the time in which the mesh may do more by itself.
 
+pub mod accounting;
 pub mod forecast;
 pub(crate) mod observed;
 pub(crate) mod planner;

@@ -9,6 +9,7 @@ pub(crate) mod observed;
 pub mod permits;
 pub mod spec;
 pub mod starts;
+mod state;
 
 use crate::codec::versions::MeshVersion;
 use crate::id::Name;
@@ -17,6 +18,17 @@ use alloc::{collections::BTreeMap, string::String};
 
 /// The first version whose reports tell that no job runs.
 pub const SINCE: MeshVersion = MeshVersion(11);
+/// The first version in which a server freezes jobs. An earlier agent would never thaw them, and none can come back then.
+pub const FREEZE_SINCE: MeshVersion = MeshVersion(20);
+
+/// When the lease of an endpoint with jobs ends on this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseEnd {
+    /// It changes nothing once the last end has passed.
+    Moves(Instant),
+    /// It counts in any case, and so thaws the jobs.
+    Is(Instant),
+}
 
 /// What a server has found after it has carried out an [`permits::Order`] for one endpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,4 +43,6 @@ pub struct JobsSeen {
     pub problems: BTreeMap<Name, String>,
     /// For each service that runs: a text that changes when it is started again.
     pub runs: BTreeMap<Name, String>,
+    /// Whether the guard freezes the jobs when the lease ends.
+    pub freezes: bool,
 }

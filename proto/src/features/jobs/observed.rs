@@ -1,10 +1,11 @@
 //! The jobs in the core: what their permits depend on, and the health of a service that need not run.
 
-use super::permits::{Order, Permit, Permits, Role};
+use super::permits::{Order, OtherJobs, Permit, Permits, Role};
 use super::spec::JobTarget;
 use super::{JobsSeen, SINCE};
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
+use crate::liveness::Row;
 use crate::mesh::Context;
 use crate::report::ServiceSeen;
 use crate::rules::Rules;
@@ -21,6 +22,8 @@ pub(crate) const STEADY_START_WITHIN: Span = Span::from_ms(300_000);
 const STARTED_AFTER: Span = Span::from_ms(10_000);
 /// An application that has failed here is not tried again for this long. Otherwise one that fails everywhere would move all the time.
 const FAILURE_COUNTS_FOR: Span = Span::from_ms(300_000);
+/// A server whose last report is so much older than a lease may have started a guard since that freezes nothing.
+const FREEZE_COUNTS_FOR: Span = Span::from_ms(10_000);
 
 /// This server's lease of one endpoint.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +58,7 @@ struct EndpointJobs {
     /// The first run of each job in this tenure, and whether one of them has ended.
     first_runs: BTreeMap<Name, String>,
     has_ended: bool,
+    freezes: bool,
     failed: BTreeMap<Name, (Instant, String)>,
 }
 
@@ -79,9 +83,8 @@ impl OwnJobs {
             jobs.follow(tenures.get(name).copied(), next);
             let role = match jobs.tenure {
                 Some((Tenure { since, is_leaving: false, is_data_writable, .. }, first)) => {
-                    let are_others_idle =
-                        self.servers.keys().all(|node| is_idle_since(context, *node, name, first));
-                    Role::Holder { since, are_others_idle, is_data_writable }
+                    let each = self.servers.keys().map(|node| jobs_on(context, *node, name, (since, first)));
+                    Role::Holder { since, others: each.min().unwrap_or(OtherJobs::Idle), is_data_writable }
                 }
                 Some((Tenure { may_finish: true, .. }, _)) => Role::Finishing,
                 None if is_expected(context, now, name) => Role::Expected,
@@ -98,7 +101,7 @@ impl OwnJobs {
     pub(crate) fn take(&mut self, endpoint: &Name, seen: JobsSeen) {
         if let Some(jobs) = self.endpoints.get_mut(endpoint) {
             jobs.permits.take(&seen);
-            jobs.problems = Some(seen.problems);
+            (jobs.problems, jobs.freezes) = (Some(seen.problems), seen.freezes);
             let order = self.orders.get(endpoint);
             if order
                 .is_some_and(|order| order.serial == seen.serial && matches!(order.permit, Permit::Run(_)))
@@ -116,6 +119,16 @@ impl OwnJobs {
             .filter(|(_, jobs)| jobs.permits.is_idle(now))
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// The endpoints whose jobs are frozen when the lease ends.
+    pub(crate) fn freezing(&self) -> impl Iterator<Item = &Name> {
+        self.endpoints.iter().filter(|(_, jobs)| jobs.freezes).map(|(name, _)| name)
+    }
+
+    /// It follows [`Self::run`].
+    pub(crate) fn may_thaw(&self, now: Instant, endpoint: &Name) -> bool {
+        self.endpoints.get(endpoint).is_some_and(|jobs| jobs.permits.may_thaw(now))
     }
 
     /// The health of each job, in place of the result of its check. On a standby it tells whether the job could start.
@@ -160,6 +173,7 @@ impl EndpointJobs {
             started: BTreeSet::new(),
             first_runs: BTreeMap::new(),
             has_ended: false,
+            freezes: false,
             failed: BTreeMap::new(),
         }
     }
@@ -234,12 +248,27 @@ impl EndpointJobs {
     }
 }
 
-/// Whether `node` was idle when it had this server's report `first`, or a later one. That proves the order without a clock.
-fn is_idle_since(context: Context<'_>, node: NodeId, endpoint: &Name, first: Place) -> bool {
-    context.peer_table.last_report(node).is_some_and(|report| {
-        let head = report.reach_of(context.me).and_then(|reach| reach.head.as_ref());
-        report.idle.contains(endpoint) && head.is_some_and(|head| head.at >= first)
-    })
+/// `first` is this server's first report with the lease. A node that was idle when it had that one proves the order without a clock.
+fn jobs_on(
+    context: Context<'_>,
+    node: NodeId,
+    endpoint: &Name,
+    (since, first): (Instant, Place),
+) -> OtherJobs {
+    let Some(Row { received, report, .. }) = context.peer_table.rows().get(&node) else {
+        return OtherJobs::Unknown;
+    };
+    let head = report.reach_of(context.me).and_then(|reach| reach.head.as_ref());
+    if report.idle.contains(endpoint) && head.is_some_and(|head| head.at >= first) {
+        OtherJobs::Idle
+    } else if report.freezes.contains(endpoint)
+        && context.state.freezes_jobs(endpoint)
+        && since.since(*received) < FREEZE_COUNTS_FOR
+    {
+        OtherJobs::Freeze
+    } else {
+        OtherJobs::Unknown
+    }
 }
 
 /// Before the first plan, an application that runs is left alone on all servers.

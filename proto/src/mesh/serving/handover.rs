@@ -1,6 +1,7 @@
 //! A handover that loses no write. A holder with data closes its gate, stops its jobs, and sends the last changes to the
 //! successor. It keeps the lease meanwhile, so that nobody else serves. If the changes do not arrive, it calls an ordered move off.
 //! If it cannot, because it is lost or has to go, its release does not name the successor. That server then tells the operator.
+//! A holder without data waits only for its jobs, and only if the end of the lease would freeze them.
 //!
 //! **Invariant.** The lease protocol is the same with and without this. The gate only closes earlier, and a holder that stays
 //! takes over from the successor like any other node.
@@ -45,7 +46,7 @@ struct UnderWay {
     lacking: BTreeSet<Name>,
     /// The first that it will not get.
     failure: Option<(Name, Obstacle)>,
-    /// Whether an operator has asked for it, by a move or a drain.
+    /// Whether an operator has asked for it, by a move or a drain, and data must follow.
     is_planned: bool,
     /// Whether the endpoint only goes home. That is planned too, and is given up if anything fails.
     is_return: bool,
@@ -136,7 +137,9 @@ impl Mesh {
         lacking.retain(|data| {
             self.state.files_servers(data).is_superset(&[self.me, to].into()) && !self.holds_mistake_in(data)
         });
-        if lacking.is_empty() || self.peer_table.fresh_report(now, to).is_none() {
+        let has_data = !lacking.is_empty();
+        let freezes_jobs = self.features.jobs.freezing().any(|endpoint| endpoint == name);
+        if !(has_data || freezes_jobs) || self.peer_table.fresh_report(now, to).is_none() {
             return false;
         }
         out.push(Effect::StopServing { endpoint: name.clone(), serving: Box::new(serving) });
@@ -144,7 +147,7 @@ impl Mesh {
             handover: Handover { to, begun: now },
             lacking,
             failure: None,
-            is_planned,
+            is_planned: is_planned && has_data,
             is_return,
             jobs_stop_within: if self.has_working_store(name) {
                 STORE_SAVES_WITHIN
@@ -228,10 +231,12 @@ impl Mesh {
         };
         let failure = under_way.failure.clone().or(failure);
         let goes_on = is_there && !(under_way.is_return && failure.is_some());
+        let may_send = is_idle || is_stop_late;
+        let is_sent = under_way.lacking.is_empty() && (may_send || under_way.sending_since.is_some());
         let is_cut_short = failure.is_some() && self.move_order(name, to).is_some();
         if let (Some(order), Some(failure)) = (order, failure) {
             self.call_off(now, name, (order, to), &failure, out);
-        } else if goes_on && (under_way.lacking.is_empty() || is_send_late) {
+        } else if goes_on && (is_sent || is_send_late) {
             self.with_lease(now, name, out, |lease, view, outputs| {
                 if is_cut_short {
                     lease.release(now, view, outputs);
@@ -240,7 +245,7 @@ impl Mesh {
                 }
             });
         } else if goes_on {
-            if let Some(under_way) = self.handovers.all.get_mut(name).filter(|_| is_idle || is_stop_late) {
+            if let Some(under_way) = self.handovers.all.get_mut(name).filter(|_| may_send) {
                 under_way.sending_since.get_or_insert(now);
             }
             return;

@@ -2,6 +2,7 @@
 
 use super::records::Records;
 use crate::config::Confirmation;
+use crate::features::jobs::LeaseEnd;
 use crate::features::pages;
 use crate::id::{Name, NodeId};
 use crate::lease::{self, Lease, Output, Readiness, View};
@@ -274,8 +275,15 @@ impl Mesh {
                 if !self.handovers.has(name) {
                     out.push(Effect::Extend { endpoint: name.clone(), until });
                 }
+                self.tell_guard(name, LeaseEnd::Moves(until), out);
             }
             Output::Close { .. } => self.stop_serving(name, out),
+        }
+    }
+
+    pub(crate) fn tell_guard(&self, name: &Name, end: LeaseEnd, out: &mut Vec<Effect>) {
+        if self.state.site.jobs_of(name).next().is_some() {
+            out.push(Effect::TellGuard { endpoint: name.clone(), end });
         }
     }
 
@@ -304,6 +312,7 @@ impl Mesh {
 
     pub(super) fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let Some(serving) = self.leases.serving.remove(name) else { return };
+        self.tell_guard(name, LeaseEnd::Moves(Instant::ZERO), out);
         self.leases.opened.remove(name);
         self.leases.routing.remove(name);
         self.reporter.expedite();

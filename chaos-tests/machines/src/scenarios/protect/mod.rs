@@ -2,6 +2,7 @@
 
 pub(super) mod cases;
 pub(super) mod certbot;
+pub(super) mod grown;
 pub(super) mod interrupted;
 pub(super) mod life;
 pub(super) mod story;

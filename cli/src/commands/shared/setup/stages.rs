@@ -85,7 +85,7 @@ impl Stage {
     }
 
     fn site(self, whole: &Site) -> Site {
-        let mut site = Site { firewall: None, notify: Default::default(), ..whole.clone() };
+        let mut site = Site { firewall: None, notify: Default::default(), accounting: None, ..whole.clone() };
         site.integrity.enabled = false;
         site.charter.last_server = false;
         // Without a firewall, every open port would be reported.

@@ -185,22 +185,28 @@ impl Day {
         let [web1, web2] = [world.machine("web1")?.shell()?, world.machine("web2")?.shell()?];
         std::thread::sleep(AFTER_LOGIN);
         expect_cron_job(&web1, &web2)?;
-        self.break_on(&web1, "break_database", "web2")?;
+        self.break_on([&web1, &web2], "break_database", "web2")?;
         expect_cron_job(&web2, &web1)?;
         // The edit keeps the site from going home, and the restart makes web1 forget that its application has failed.
         self.scene.laptop.edit_site("home_after = \"10s\"", "")?;
         self.scene.laptop.enter("stead apply site.toml --yes --allow-failing-checks")?;
         web1.run(&format!("{}\nrepair_database; systemctl restart stead", self.script))?;
         self.scene.laptop.wait_for_status("/databases/0/state", "protected")?;
-        self.break_on(&web2, "break_app", "web1")?;
+        self.break_on([&web2, &web1], "break_app", "web1")?;
         self.scene.laptop.try_to_enter("stead incidents")?;
         self.scene.visitor.check_writes(self.scene.case.site, &web1)
     }
 
     /// Nobody is logged in for this.
-    fn break_on(&mut self, holder: &Shell, fault: &str, next: &str) -> anyhow::Result<()> {
-        let script = format!("{}\n{fault}", self.script);
-        self.expect_move(fault, next, || holder.run(&script).map(drop))
+    fn break_on(&mut self, [holder, standby]: [&Shell; 2], fault: &str, next: &str) -> anyhow::Result<()> {
+        let (script, begun) = (format!("{}\n{fault}", self.script), Instant::now());
+        self.expect_move(fault, next, || holder.run(&script).map(drop))?;
+        if self.misses.last().is_some_and(|miss| miss.starts_with(fault)) {
+            let journal =
+                format!("journalctl --since -{}s --output short-precise", begun.elapsed().as_secs() + 1);
+            println!("{}{}", holder.run(&journal)?, standby.run(&journal)?);
+        }
+        Ok(())
     }
 
     /// Visitors may wait for twice the price of a move.

@@ -1,0 +1,230 @@
+//! Finds what the site neither covers nor leaves out: containers, the operator's units, stores, volumes, directories and host names.
+//!
+//! It looks where the survey of `stead protect` does, but reads no directory to its end.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use stead_proto::features::absence::accounting::{
+    PARENTS, PARTS_MAX, Part, hosts_in, is_label_of_hosts, is_of_system,
+};
+use stead_proto::features::absence::stores::uncovered;
+use stead_proto::id::NodeId;
+use stead_proto::mesh::Observation;
+use stead_proto::roster::bounded_text;
+use stead_proto::site::Site;
+use stead_proto::site::values::is_within;
+use stead_proto::state::State;
+use tokio::process::Command;
+
+use super::stores::{self, entries};
+use crate::base::program;
+use crate::features::Context;
+use crate::host::Root;
+use crate::host::containers::Running;
+
+const LOOK_EVERY: Duration = Duration::from_secs(300);
+/// While there is a finding, which may have been a passing one.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const FILE_BYTES_MAX: u64 = 256 << 10;
+/// A directory with so many directories in it counts as one with files.
+const EMPTY_DIRECTORIES_MAX: usize = 1_000;
+const VOLUMES: &str = "/var/lib/docker/volumes";
+/// The name of a volume that has none.
+const ID_LENGTH: usize = 64;
+const SITES_OF_WEB_SERVERS: [&str; 3] =
+    ["/etc/nginx/sites-enabled", "/etc/nginx/conf.d", "/etc/apache2/sites-enabled"];
+const CADDYFILE: &str = "/etc/caddy/Caddyfile";
+
+pub(crate) async fn run(mut context: Context) {
+    // The version of the site at the last look, and when the next is due.
+    let mut last: Option<(u64, Instant)> = None;
+    loop {
+        let state = context.state_where(|state| state.site.accounting.is_some()).await;
+        if last.is_none_or(|(version, due)| version != state.site_version || Instant::now() >= due) {
+            let parts = look(context.me, state.clone()).await;
+            let is_well = parts.as_ref().is_some_and(Vec::is_empty);
+            last = Some((
+                state.site_version,
+                Instant::now() + if is_well { LOOK_EVERY } else { LOOK_AGAIN_AFTER },
+            ));
+            context.publish(Observation::Unaccounted(parts)).await;
+        }
+        context.pause(last.map(|(_, due)| due.saturating_duration_since(Instant::now()))).await;
+    }
+}
+
+/// `None` if the site has no `[accounting]`, or if Docker or systemd does not answer.
+pub(crate) async fn look(me: NodeId, state: Arc<State>) -> Option<Vec<Part>> {
+    let accounting = state.site.accounting.clone()?;
+    let Some(name) = state.members.get(&me).filter(|member| member.role.serves()).map(|it| it.name.clone())
+    else {
+        return Some(Vec::new());
+    };
+    let (containers, units) = (Running::all().await.ok()?, active_units().await?);
+    let find = move || {
+        let mut parts = find(&Root::of_this_server(), &state.site, &containers, &units);
+        let stores = stores::of_this_server(&state, me);
+        parts.extend(uncovered(&stores, &state.site, &name).into_iter().filter_map(Part::of_store));
+        parts.into_iter().filter(|part| !accounting.leaves_out(&part.label())).take(PARTS_MAX).collect()
+    };
+    tokio::task::spawn_blocking(find).await.ok()
+}
+
+async fn active_units() -> Option<Vec<String>> {
+    let words = ["list-units", "--plain", "--no-legend", "--state=active", "--type=service,timer,socket"];
+    let list = program::output_of(Command::new("systemctl").args(words), ANSWER_WITHIN).await.ok()?;
+    Some(list.lines().filter_map(|line| line.split_whitespace().next()).map(String::from).collect())
+}
+
+fn find(root: &Root, site: &Site, containers: &[Running], units: &[String]) -> BTreeSet<Part> {
+    let is_lasting = |container: &&Running| {
+        let is_one_off = container.labels().any(|label| label == ("com.docker.compose.oneoff", "True"));
+        !is_one_off && !container.name().starts_with("stead-")
+    };
+    let lasting = || containers.iter().filter(is_lasting);
+    let mut parts = BTreeSet::from_iter(lasting().map(|it| Part::Container(bounded_text(it.name()))));
+    parts.extend(
+        units.iter().filter(|unit| is_own_unit(root, unit)).map(|unit| Part::Unit(bounded_text(unit))),
+    );
+    let labels = lasting().flat_map(Running::labels).filter(|(key, _)| is_label_of_hosts(key));
+    let texts = labels.map(|(_, value)| value.to_owned()).chain(lines_with_hosts(root, site));
+    for text in texts {
+        parts.extend(hosts_in(&text).map(|host| Part::Host(bounded_text(&host))));
+    }
+    let databases = containers.iter().filter(|container| site.has_database_in(container.name()));
+    let of_databases =
+        databases.flat_map(Running::mounts).flat_map(|path| [path.into(), format!("{path}.stead")]);
+    let left_out = site.accounting.iter().flat_map(|accounting| accounting.leave_out.iter().cloned());
+    let known = Vec::from_iter(site.copied_paths().map(String::from).chain(of_databases).chain(left_out));
+    parts.extend(unknown_directories(root, &known).iter().map(|path| Part::Path(bounded_text(path))));
+    parts.retain(|part| !site.covers(part));
+    parts
+}
+
+/// Each connection to a socket with `Accept=yes` has a unit, which has no file of its own.
+fn is_own_unit(root: &Root, unit: &str) -> bool {
+    let file = root.join("/etc/systemd/system").join(unit).symlink_metadata();
+    let is_foreign = unit.starts_with("stead") || unit.starts_with("snap") || unit == "ssh.socket";
+    !is_foreign && file.is_ok_and(|file| file.is_file())
+}
+
+/// Of the web servers whose settings the site has.
+fn lines_with_hosts(root: &Root, site: &Site) -> Vec<String> {
+    let is_used = |path: &&str| site.covers(&Part::Path((*path).into()));
+    let mut lines = Vec::new();
+    for file in SITES_OF_WEB_SERVERS.into_iter().filter(is_used).flat_map(|path| children(root, path)) {
+        for line in root.text(&file, FILE_BYTES_MAX).lines() {
+            let setting = line.split('#').next().unwrap_or_default().trim().split_once(char::is_whitespace);
+            if let Some(("server_name" | "ServerName" | "ServerAlias", names)) = setting {
+                lines.extend(names.split(';').next().map(String::from));
+            }
+        }
+    }
+    if is_used(&CADDYFILE) {
+        let begins_site = |line: &&str| line.trim_end().ends_with('{') && !line.starts_with(['#', ' ', '\t']);
+        lines.extend(root.text(CADDYFILE, FILE_BYTES_MAX).lines().filter(begins_site).map(String::from));
+    }
+    lines
+}
+
+/// In a directory that has a known path, those beside that count.
+fn unknown_directories(root: &Root, known: &[String]) -> Vec<String> {
+    let accounts = root.text("/etc/passwd", FILE_BYTES_MAX);
+    let homes = accounts.lines().filter_map(|line| line.split(':').nth(5));
+    let homes = homes.filter(|home| Path::new(home).parent() == Some("/home".as_ref()));
+    let parents = PARENTS.split(' ').chain(["/root"]).chain(homes);
+    let mut unread = Vec::from_iter(parents.flat_map(|parent| children(root, parent)));
+    let has_name = |volume: &String| volume.rsplit('/').next().is_some_and(|name| name.len() != ID_LENGTH);
+    unread.extend(children(root, VOLUMES).filter(has_name).map(|volume| volume + "/_data"));
+    let mut unknown = Vec::new();
+    while let Some(path) = unread.pop() {
+        if is_of_system(&path)
+            || !is_directory(&root.join(&path))
+            || known.iter().any(|it| is_within(&path, it))
+        {
+            continue;
+        }
+        if known.iter().any(|it| is_within(it, &path)) {
+            unread.extend(children(root, &path));
+        } else if has_files(&root.join(&path)) {
+            unknown.push(path);
+        }
+    }
+    unknown
+}
+
+fn children(root: &Root, directory: &str) -> impl Iterator<Item = String> + use<> {
+    let start = directory.trim_end_matches('/').to_owned();
+    entries(&root.join(directory))
+        .filter_map(move |path| Some(format!("{start}/{}", path.file_name()?.display())))
+}
+
+/// A link is none.
+fn is_directory(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|found| found.is_dir())
+}
+
+fn has_files(directory: &Path) -> bool {
+    let mut unread = vec![directory.to_owned()];
+    for _ in 0..EMPTY_DIRECTORIES_MAX {
+        let Some(directory) = unread.pop() else { return false };
+        for path in entries(&directory).take(EMPTY_DIRECTORIES_MAX) {
+            match path.symlink_metadata() {
+                Ok(found) if found.is_file() => return true,
+                Ok(found) if found.is_dir() => unread.push(path),
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use stead_proto::features::absence::accounting::Accounting;
+    use stead_proto::features::release::spec::ReleaseSpec;
+
+    use super::*;
+
+    #[test]
+    fn what_has_come_beside_the_site_is_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let (root, unnamed) =
+            (Root(directory.path().into()), format!("{VOLUMES}/{}/_data/a", "0".repeat(64)));
+        let files = "/srv/stacks/shop/compose.yaml /srv/stacks/ntfy/compose.yaml /srv/old/a /opt/containerd/a /opt/.hidden/a \
+            /root/drafts/deep/a /var/lib/docker/volumes/ntfy_cache/_data/a /etc/systemd/system/shop.service /etc/systemd/system/mail.timer";
+        for file in files.split_whitespace().chain([&*unnamed]).map(|file| root.join(file)) {
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "").unwrap();
+        }
+        std::fs::create_dir_all(root.join("/opt/empty/too")).unwrap();
+        std::fs::create_dir_all(root.join("/etc/nginx/conf.d")).unwrap();
+        std::fs::write(
+            root.join("/etc/nginx/conf.d/a"),
+            "  server_name new.org; # a.org\r\n# server_name b.org;",
+        )
+        .unwrap();
+        let release = ReleaseSpec {
+            paths: ["/srv/stacks/shop".into(), "/etc/nginx".into()].into(),
+            units: ["shop.service".into()].into(),
+            ..ReleaseSpec::default()
+        };
+        let accounting = Some(Accounting { leave_out: ["/srv/old".into()].into() });
+        let site = Site { release: Some(release.into()), accounting, ..Site::default() };
+        let containers: Vec<Running> = serde_json::from_value(json!([
+            { "Names": ["/app/link", "/ntfy"], "Labels": { "traefik.http.routers.a.rule": "Host(`ntfy.org`)" } },
+            { "Names": ["/shop-run-1"], "Labels": { "com.docker.compose.oneoff": "True" }, "Mounts": null },
+        ]))
+        .unwrap();
+        let units = ["shop.service", "mail.timer", "ssh.service"].map(String::from);
+        assert_eq!(
+            Vec::from_iter(find(&root, &site, &containers, &units).iter().map(Part::label)).join(", "),
+            "container ntfy, mail.timer, /root/drafts, /srv/stacks/ntfy, /var/lib/docker/volumes/ntfy_cache/_data, new.org, ntfy.org"
+        );
+    }
+}
