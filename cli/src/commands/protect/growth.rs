@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** Nothing is taken out of the file. A project that is down for an hour looks like one that is gone.
 
+use super::compose::Container;
 use super::output::Shown;
 use super::overrides::Managed;
 use super::plan::{Fate, Place, Plan};
@@ -112,7 +113,9 @@ impl Growth {
         let units = accounting.leave_out.iter().filter(|label| label.ends_with(".service"));
         let mut plan =
             draft_plan(first, Some(standby), &Vec::from_iter(wishes.caches.iter().chain(units).cloned()));
+        let mut needed = Vec::new();
         for place in plan.places.iter_mut().filter(|place| accounting.leaves_out(&place.path)) {
+            needed.extend(project_that_needs(first, place).map(|project| (project, place.path.clone())));
             place.fate = Fate::LeftOut;
         }
         plan.finish();
@@ -143,6 +146,17 @@ impl Growth {
             let is_old = !place.path.starts_with('/') && is_of_old_job(&place.user);
             !is_known && !has_place(site, place) && (place.fate.is_backed_up() || !is_old)
         });
+        for (project, path) in needed {
+            let containers = first.containers.iter().filter(|container| container.project() == Some(project));
+            for name in containers
+                .map(Container::name)
+                .filter(|name| jobs.iter().any(|job| job.target.name() == *name))
+            {
+                plan.obstacles.push(format!(
+                    "{path} is left out, but {name} needs it. Add --leave-out 'container {name}', or take the path out of `leave_out`."
+                ));
+            }
+        }
         plan.jobs = jobs;
         // The site has its check, and its web server.
         plan.jobs.iter_mut().for_each(|job| job.rank = 0);
@@ -249,6 +263,16 @@ impl Growth {
             Some(_) | None => edit.set(&["release", "reload"], &format!("{{ command = {} }}", list(&after))),
         }
         Ok(edit.text())
+    }
+}
+
+/// If the place is the directory of a Compose project, or one of its databases.
+fn project_that_needs<'a>(survey: &'a Survey, place: &Place) -> Option<&'a str> {
+    match place.fate.database().and_then(Installation::bridged) {
+        Some(database) => survey.containers.iter().find(|it| it.name() == database.container)?.project(),
+        None => {
+            survey.projects.iter().find(|project| project.directory == place.path).map(|it| it.name.as_str())
+        }
     }
 }
 

@@ -62,3 +62,14 @@ fn a_site_of_an_earlier_release_gets_no_name_that_the_operator_has_not_chosen() 
     assert_eq!((file.site.accounting, after.endpoints), (None, file.site.endpoints));
     assert!(after.accounting.unwrap().leaves_out("old.example.org"));
 }
+
+#[test]
+fn a_new_container_is_not_added_without_its_project() {
+    let (file, first) = (protected(), planned(&with_chat(), "").0);
+    let obstacles = |left_out: &[String]| {
+        let wishes = Wishes { left_out, ..Wishes::default() };
+        Growth::find(&file.site, [&first, &survey("system|debian 13|x86_64|9")], &wishes).plan.obstacles.len()
+    };
+    let both = ["/srv/shop".into(), "container shop-chat-1".into()];
+    assert_eq!([obstacles(&[]), obstacles(&both[..1]), obstacles(&both)], [0, 1, 0]);
+}

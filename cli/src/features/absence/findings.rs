@@ -57,6 +57,14 @@ fn of_accounting(facts: &Facts<'_>) -> Vec<Finding> {
         };
         found.push(finding.on(&server));
     }
+    let left_out =
+        Vec::from_iter(state.site.accounting.iter().flat_map(|it| &it.leave_out).map(String::as_str));
+    if !left_out.is_empty() {
+        let text = format!("This is left out, so the standby lacks it: {}.", left_out.join(", "));
+        let remedy =
+            "If the site needs one, take it out of `leave_out`, and run your `stead protect` command again.";
+        found.push(Unchecked.finding(Kind::UncoveredData, text).remedy(remedy));
+    }
     found
 }
 

@@ -136,8 +136,9 @@ pub fn is_label_of_hosts(key: &str) -> bool {
 /// The host names in such a label, or in a line of a web server's settings.
 pub fn hosts_in(text: &str) -> impl Iterator<Item = String> {
     let is_host = |word: &&str| {
-        let last = word.rsplit_once('.').filter(|(first, _)| !first.is_empty()).map_or("", |(_, last)| last);
+        let last = word.rsplit_once('.').map_or("", |(_, last)| last);
         last.len() > 1
+            && !word.starts_with('.')
             && last.bytes().all(|letter| letter.is_ascii_alphabetic())
             && word.bytes().all(|letter| letter.is_ascii_alphanumeric() || b"-.".contains(&letter))
     };
