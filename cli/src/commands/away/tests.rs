@@ -163,6 +163,16 @@ fn with_accounting_only_a_new_look_that_finds_nothing_gives_a_yes() {
 }
 
 #[test]
+fn accounting_hides_no_database_in_a_container() {
+    let answers = at_home(|state| state.site.accounting = Some(Accounting::default()));
+    let stores = vec![Store::Database { product: "MongoDB".into(), unit: None }];
+    let forecast = Forecast { stores, unaccounted: Some(Vec::new()), ..Forecast::default() };
+    let absence = PlannedAbsence { forecasts: [(NodeId(1), forecast)].into(), ..sample::three_weeks() };
+    let away = judge(&Agreement::of(&answers), BTreeMap::new(), absence);
+    assert!(away.findings.iter().any(|item| item.check == "uncovered-data" && item.blocks));
+}
+
+#[test]
 fn a_key_that_the_home_no_longer_accepts_is_named() {
     let baseline = |keys: &[&str]| {
         let name = |key| ["", "home", "ann", ".ssh", "authorized_keys key "].join("/") + key;

@@ -10,17 +10,19 @@ use stead_proto::features::absence::stores::{Store, uncovered};
 use stead_proto::id::NodeId;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
-    if facts.state.site.accounting.is_some() {
-        return of_accounting(facts);
-    }
-    let Some(absence) = facts.absence else { return Vec::new() };
+    let has_accounting = facts.state.site.accounting.is_some();
+    let mut found = if has_accounting { of_accounting(facts) } else { Vec::new() };
+    let Some(absence) = facts.absence else { return found };
+    // The accounting takes a container that is a job for covered, even if it is a database whose data nothing copies.
+    let counts = |store: &&Store| !has_accounting || matches!(store, Store::Database { unit: None, .. });
     let mut all = Vec::new();
     for (node, forecast) in &absence.forecasts {
         let Some(member) = facts.state.members.get(node) else { continue };
         let stores = BTreeSet::from_iter(uncovered(&forecast.stores, &facts.state.site, &member.name));
-        all.extend(stores.into_iter().map(|store| (*node, store)));
+        all.extend(stores.into_iter().filter(counts).map(|store| (*node, store)));
     }
-    facts.group(all).into_iter().map(|(store, servers)| finding(absence, store, servers)).collect()
+    found.extend(facts.group(all).into_iter().map(|(store, servers)| finding(absence, store, servers)));
+    found
 }
 
 /// Only the servers on which the operator works count. What else a standby has is its provider's.
