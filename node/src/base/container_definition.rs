@@ -18,6 +18,9 @@ const SHORT_ID_LENGTH: usize = 12;
 const ID_LENGTH: usize = 64;
 /// An image asks for a volume there only to have a place that it can write to.
 const SCRATCH_TARGETS: &str = "/tmp /run /var/run /var/tmp /var/log /var/cache";
+/// The keys of `HostConfig` that `docker update` changes, beside the restart policy.
+const LIMITS: &str = "BlkioWeight CpuPeriod CpuQuota CpuRealtimePeriod CpuRealtimeRuntime CpuShares CpusetCpus CpusetMems NanoCpus \
+    Memory MemoryReservation MemorySwap PidsLimit";
 
 type Object = Map<String, Value>;
 
@@ -80,6 +83,31 @@ impl Definition {
     #[must_use]
     pub fn is_of(&self, inspected: &Value) -> bool {
         text_at(&self.0, &format!("/Labels/{ORIGIN}")) == origin_of(inspected)
+    }
+
+    /// With what `docker update` and `docker network` have changed in a container that this [is of](Self::is_of).
+    #[must_use]
+    pub fn updated(&self, inspected: &Value) -> Self {
+        let (mut body, mut config) = (object_at(&self.0, ""), object_at(&self.0, "/HostConfig"));
+        let limits = object_at(inspected, "/HostConfig").into_iter();
+        config.extend(limits.filter(|(key, _)| LIMITS.split_whitespace().any(|limit| limit == key)));
+        let (earlier, mut now) =
+            (object_at(&self.0, "/NetworkingConfig/EndpointsConfig"), endpoints(inspected));
+        // Docker adds aliases of its own, which differ between the servers.
+        for (name, endpoint) in &mut now {
+            if let Some(known) = earlier.get(name) {
+                endpoint.clone_from(known);
+            }
+        }
+        // A container is made in this one, so it must be among its networks.
+        let first = text_at(&self.0, "/HostConfig/NetworkMode");
+        let first = if first == "default" { "bridge" } else { first };
+        if earlier.contains_key(first) && !now.contains_key(first) {
+            config.insert("NetworkMode".into(), now.keys().next().map_or("none", String::as_str).into());
+        }
+        body.insert("HostConfig".into(), config.into());
+        body.insert("NetworkingConfig".into(), json!({ "EndpointsConfig": now }));
+        Self(body.into())
     }
 
     #[must_use]
@@ -206,6 +234,24 @@ mod tests {
             let inspected = json!({ "Config": { "Hostname": "a" }, "HostConfig": { "UTSMode": mode } });
             assert_eq!(Definition::of(&inspected).0.get("Hostname").is_some(), kept);
         }
+    }
+
+    #[test]
+    fn it_follows_new_limits_and_networks_and_keeps_the_first_restart_policy() {
+        let mut container = inspected();
+        container["HostConfig"]["NetworkMode"] = "default".into();
+        let definition = Definition::of(&container);
+        container["HostConfig"]["RestartPolicy"] = json!({ "Name": "no" });
+        container["NetworkSettings"]["Networks"]["web"]["Aliases"] = json!(["shop", "ffff"]);
+        assert_eq!(definition.updated(&container), definition);
+
+        container["HostConfig"]["Memory"] = 64.into();
+        container["NetworkSettings"]["Networks"] = json!({ "mail": {}, "web": {} });
+        let updated = definition.updated(&container);
+        assert_eq!(updated.networks(), ["mail", "web"]);
+        let config = &updated.0["HostConfig"];
+        assert_eq!((&config["Memory"], &config["NetworkMode"]), (&json!(64), &json!("mail")));
+        assert_eq!(updated.0["Labels"][RESTART], "on-failure:3");
     }
 
     #[test]

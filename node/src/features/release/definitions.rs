@@ -13,14 +13,15 @@ use crate::base::container_definition::{Definition, path_for};
 use crate::base::replace;
 use crate::host::docker;
 
-/// Writes the definition of each container that the operator has replaced. The release then differs until the next sync.
+/// Writes the definition of each container that the operator has replaced or changed. The release then differs until the next sync.
 pub(super) async fn refresh(site: &Site) -> Result<(), Error> {
     for (name, definition) in read_all(site)? {
         let Some(container) = inspect(name).await? else { continue };
-        if container.pointer("/State/Running") == Some(&Value::Bool(true)) && !definition.is_of(&container) {
+        let is_same = definition.is_of(&container);
+        let now = if is_same { definition.updated(&container) } else { Definition::of(&container) };
+        if container.pointer("/State/Running") == Some(&Value::Bool(true)) && now != definition {
             let path = path_for(name);
-            let text = Definition::of(&container).text();
-            replace::private_file(Path::new(&path), text.as_bytes()).map_err(Error::at(&path))?;
+            replace::private_file(Path::new(&path), now.text().as_bytes()).map_err(Error::at(&path))?;
             system::run("docker", ["update", "--restart=no", "--", name]).await?;
         }
     }
@@ -32,7 +33,8 @@ pub(super) async fn make_containers(site: &Site) -> Result<(), Error> {
     for (name, definition) in read_all(site)? {
         if let Some(container) = inspect(name).await? {
             let image = system::find_image(definition.image()).await?.map(|(id, _)| Value::from(id));
-            if definition.is_of(&container) && container.get("Image") == image.as_ref() {
+            let is_same = definition.is_of(&container) && definition.updated(&container) == definition;
+            if is_same && container.get("Image") == image.as_ref() {
                 continue;
             }
             system::run("docker", ["rm", "--force", "--", name]).await?;

@@ -33,6 +33,10 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     web2.run("mv /srv/packages /var/cache/")?;
     web2.run(&format!("docker inspect kamal-proxy | grep -e {NEW_OPTION}"))?;
 
+    println!("the proxy gets another network");
+    web1.run("docker network create later; docker network connect later kamal-proxy")?;
+    laptop.wait_for("stead sync --from web1 --yes; ssh web2 docker inspect kamal-proxy | grep later")?;
+
     println!("the application gets another version, and so another container");
     web1.run("deploy-version two")?;
     visitor.wait_until_served()?;
