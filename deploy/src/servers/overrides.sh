@@ -154,6 +154,7 @@ remove_overrides() {
     done
     remove_drop_ins
     close_ufw
+    rm -rf --one-file-system "$ROOT/var/lib/stead-seed"
     if command -v docker > /dev/null; then
         (remove_from_projects "$1") || exit
         remove_definitions "$1"

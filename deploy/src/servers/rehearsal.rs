@@ -1,6 +1,6 @@
 //! Starts a throwaway copy of a site in a sandbox on the standby.
 //!
-//! **Invariant.** The live server is only read. The sandbox has no network, and nothing of it is left once the [`Rehearsal`] is dropped.
+//! **Invariant.** The live server is only read. The sandbox has no network, and is gone once the [`Rehearsal`] is dropped.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -133,10 +133,14 @@ impl<'a> Rehearsal<'a> {
         if self.recipe.images.is_empty() {
             return Ok(());
         }
-        self.run("start Docker", "systemctl start", &["docker.service"]).await?;
         let saving = ["docker", "save", "--"].into_iter().map(String::from);
         self.send("copy the images", "images", &Vec::from_iter(saving.chain(self.recipe.images.clone())))
+            .await?;
+        let passing = calling(SANDBOX, "pass_images", &self.recipe.images);
+        self.standby
+            .run("load the images in the rehearsal", passing.text(), &[], COPIED_WITHIN)
             .await
+            .map(drop)
     }
 
     /// Returns the complaints of systemd and Docker.
@@ -167,6 +171,12 @@ impl<'a> Rehearsal<'a> {
     /// The last lines of those, or else of all.
     pub async fn logs(&self) -> Result<String, RemoteError> {
         self.run("read the logs", "print_logs", &self.all_units()).await
+    }
+
+    /// Stops the site, and moves these paths of it below the standby's directory `seed`.
+    pub async fn keep(&self, seed: &str, paths: &[&str]) -> Result<(), RemoteError> {
+        let script = calling(SANDBOX, "keep", &[&[seed], paths].concat());
+        self.standby.run("keep the rehearsal's copy", script.text(), &[], LONG).await.map(drop)
     }
 
     /// Returns once the standby has its room back.
@@ -244,6 +254,18 @@ mod tests {
             .unwrap();
         let sent = list.lines().filter(|path| !path.ends_with('/')).map(|path| format!("/{path}"));
         assert_eq!(Vec::from_iter(sent), ["db/base/1", "db/x", "shared/photo", "db/pg_wal/1"].map(at));
+    }
+
+    #[test]
+    fn the_seed_gets_each_path_from_its_own_layer_and_nothing_from_behind_a_link() {
+        let files = ["a/srv/code/app", "a/srv/other", "b/volumes/v/photo", "outside/data/kept"];
+        let server = SampleServer::with(&files.map(|file| (file, "")));
+        let lines = r#"systemctl() { :; }; place=$PWD; ln -s "$PWD/outside" a/srv/link; ln -s "$PWD/outside" a/srv/code/link
+            printf '%s\n' "$PWD/a /" "$PWD/b /var/lib/docker" > layers
+            keep "$PWD/seed" /srv/code /srv/code/link/data /srv/link/data /srv/missing /var/lib/docker/volumes/v
+            find outside seed -type f | sort"#;
+        let kept = server.run(&Script::new(SANDBOX, &[]), lines).unwrap();
+        assert_eq!(kept, "outside/data/kept\nseed/srv/code/app\nseed/var/lib/docker/volumes/v/photo\n");
     }
 
     #[test]

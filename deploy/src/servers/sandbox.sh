@@ -26,6 +26,26 @@ end() {
     rm -rf --one-file-system "$place"
 }
 
+# Usage: keep SEED PATH…. Stops the sandbox, and moves these paths of it below the directory SEED. What fails here is only copied again.
+keep() {
+    systemctl stop "$unit-port" "$unit" 2> /dev/null
+    seed=$1
+    shift
+    rm -rf --one-file-system "$seed"
+    install -d -m 700 "$seed" || return 0
+    for path; do
+        # The last mount wins, as it does in the sandbox.
+        while read -r layer mount; do
+            case $path/ in "${mount%/}"/*) source=$layer${path#"${mount%/}"} ;; esac
+        done < "$place/layers"
+        target=$seed$path
+        # The application may have put a link in the place of a directory.
+        [ "$(realpath -m -- "${source%/*}")" = "${source%/*}" ] && [ "$(realpath -m -- "$target")" = "$target" ] || continue
+        mkdir -p "${target%/*}" && mv -T -- "$source" "$target"
+    done 2> /dev/null
+    return 0
+}
+
 # Usage: begin DIRECTORY…. These functions are on standard input. Each directory is empty in the sandbox, and no overlay.
 begin() {
     set -eu
@@ -71,10 +91,13 @@ prepare_root() {
         layer=$(mktemp -d -p "$place")
         install -d -m "$(stat -c %a "$mount")" "$layer/changes" "$layer/work"
         mount -t overlay -o "lowerdir=$mount,upperdir=$layer/changes,workdir=$layer/work" overlay "$root$mount"
+        echo "$layer/changes $mount" >> "$place/layers"
     done
     for directory in "$@" /var/log/journal; do
         mkdir -p "$root$directory"
-        mount --bind "$(mktemp -d -p "$place")" "$root$directory"
+        layer=$(mktemp -d -p "$place")
+        mount --bind "$layer" "$root$directory"
+        echo "$layer $directory" >> "$place/layers"
     done
     cd "$root"
     echo '"$@"' > ".$gate"
@@ -132,8 +155,13 @@ receive() {
     case $1 in
     names) unpack ;;
     numbers) unpack --numeric-owner ;;
-    images) inside docker load --quiet > /dev/null ;;
+    images) docker load --quiet > /dev/null ;;
     esac
+}
+
+# Usage: pass_images NAME…. The standby's own Docker keeps them, so no sync sends them again.
+pass_images() {
+    inside systemctl start docker.service && docker save -- "$@" | inside docker load --quiet > /dev/null
 }
 
 unpack() {

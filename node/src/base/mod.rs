@@ -19,6 +19,7 @@ pub mod replace;
 #[cfg(target_os = "linux")]
 pub(crate) mod seccomp;
 pub(crate) mod secret_file;
+pub mod seed;
 #[cfg(target_os = "linux")]
 pub mod sys;
 #[cfg(target_os = "linux")]

@@ -21,6 +21,8 @@ mod growth;
 mod growth_tests;
 mod images;
 mod native;
+#[cfg(test)]
+mod native_tests;
 mod networks;
 mod output;
 mod overrides;
@@ -238,14 +240,15 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         file: &file,
         path: &args.site,
         ssh: &args.ssh,
+        // Once the first step has begun, the rehearsal has passed.
+        wants_rehearsal: goal == Goal::Protect && !context.exists() && !args.no_rehearsal,
         wants_drill: !args.no_drill,
         runner: Runner::default(),
     };
     let global = Global { context: Some(context.clone()), timeout: None, ..global.clone() };
     let deployment = Deployment { args: deploy_arguments(args)?, global: &global, output };
     let work = async {
-        // Once the first step has begun, the rehearsal has passed.
-        if goal == Goal::Protect && !context.exists() && !args.no_rehearsal {
+        if steps.wants_rehearsal {
             steps.rehearse().await?;
         }
         let watch = undoing::watch_over(args, &steps, reached).await;

@@ -227,8 +227,11 @@ impl Steps<'_> {
         let of_projects =
             Vec::from_iter(self.projects().iter().map(|it| it.project.command("create", it.services())));
         application::docker(host, step, &of_projects).await?;
-        for container in single::in_site(&self.first.survey, self.site()) {
+        let singles = single::in_site(&self.first.survey, self.site());
+        if !singles.is_empty() {
             self.install_curl().await?;
+        }
+        for container in singles {
             let command = application::making_container(container.name(), &path_for(container.name()));
             application::run(host, step, &command).await?;
         }

@@ -11,9 +11,10 @@ use crate::progress;
 use crate::words::{list, terminal_safe};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::rehearsal::{Recipe, Rehearsal};
+use stead_deploy::servers::{RemoteError, application};
+use stead_node::base::seed;
 
 /// For an application to start.
 pub(super) const WORKS_WITHIN: Duration = Duration::from_secs(120);
@@ -116,7 +117,15 @@ impl Steps<'_> {
         }
         let urls = Vec::from_iter(references.iter().map(|(url, _)| url));
         note(&format!("{} showed the same as {} at {}", self.standby.name, self.first.name, list(&urls)));
-        Ok(())
+        let mirrors = self.site().files.values().filter(|spec| spec.mirror().is_some());
+        let paths = recipe.code.iter().map(|part| &*part.path).chain(mirrors.map(|spec| &*spec.path));
+        Ok(rehearsal.keep(seed::DIRECTORY, &Vec::from_iter(paths)).await?)
+    }
+
+    /// Once the standby has all its copies.
+    pub(super) async fn remove_seed(&self) -> Result<(), RemoteError> {
+        let command = ["rm", "-rf", "--one-file-system", seed::DIRECTORY].map(String::from);
+        application::run(&self.standby.host, "remove the rehearsal's copy", &command).await
     }
 
     /// Returns the difference that has remained.

@@ -37,6 +37,7 @@ use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
+use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::report::Report;
@@ -67,6 +68,8 @@ pub(super) struct Steps<'a> {
     pub(super) file: &'a SiteFile,
     pub(super) path: &'a Path,
     pub(super) ssh: &'a str,
+    /// Then the standby gets the code, the images and the mirrors from that.
+    pub(super) wants_rehearsal: bool,
     pub(super) wants_drill: bool,
     pub(super) runner: Runner,
 }
@@ -126,6 +129,7 @@ impl Steps<'_> {
                 Step::CopyDatabases => {
                     let copying = watched(watch, self.copy_databases(session, start));
                     estimate::during(&self.standby.host, self.kb_of_databases_and_mirrors(), copying).await?;
+                    self.remove_seed().await.map_err(failed)?;
                     return self.ask_for_relay(session, start.reached).await;
                 }
                 Step::ProveBackups => self.prove_backups(session).await?,
@@ -262,10 +266,12 @@ impl Steps<'_> {
         let survey = &self.first.survey;
         let early =
             self.site().files.values().filter(|spec| !Stage::needs_jobs(spec) || reached == Stage::Whole);
-        let code = self.site().release.iter().flat_map(|release| &release.paths);
-        let paths = code.chain(early.map(|spec| &spec.path)).map(String::as_str);
-        let kb =
-            if start.is_standby_new { survey.kb_of(paths).saturating_add(survey.kb_of_images()) } else { 0 };
+        let mut kb = survey.kb_of(early.map(|spec| spec.path.as_str()));
+        if !self.wants_rehearsal {
+            let code = self.site().release.iter().flat_map(|release| &release.paths).map(String::as_str);
+            kb = kb.saturating_add(survey.kb_of(code)).saturating_add(survey.kb_of_images());
+        }
+        let kb = if start.is_standby_new { kb } else { 0 };
         estimate::during(&standby.host, kb, self.copy_files(session, start)).await?;
         if self.goal == Goal::Replace {
             return self.run_reload().await;
@@ -357,7 +363,8 @@ impl Steps<'_> {
     }
 
     fn kb_of_databases_and_mirrors(&self) -> u64 {
-        let mirrors = self.site().files.values().filter(|spec| Stage::needs_jobs(spec));
+        let is_seeded = |spec: &FilesSpec| self.wants_rehearsal && spec.mirror().is_some();
+        let mirrors = self.site().files.values().filter(|spec| Stage::needs_jobs(spec) && !is_seeded(spec));
         let (survey, units) = (&self.first.survey, super::recipe::database_units(self.site()));
         let containers = survey.containers.iter().filter(|it| self.site().has_database_in(it.name()));
         let volumes = containers.flat_map(|container| &container.mounts).map(|it| survey.real(&it.source));

@@ -93,7 +93,8 @@ impl<'a> Watch<'a> {
                 self.failing_since.set(Some(since));
                 let is_overdue = since.elapsed() >= self.patience;
                 if is_overdue && application::is_typing(self.live, self.patience * 2).await.unwrap_or(true) {
-                    remark.set(&format!("{url} fails, but somebody is at work on its server"));
+                    remark
+                        .set(&format!("{url} fails. stead waits, because somebody is typing on the server"));
                     return Seen::Failing;
                 }
                 self.is_broken.set(is_overdue);

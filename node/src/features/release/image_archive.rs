@@ -1,11 +1,12 @@
-//! Checks which names an archive of `docker save` would set.
+//! The archives of `docker save`: makes them the same on each server, and checks which names one would set.
 //!
 //! The admin signs an image's content, but its archive is only the source's word. `docker load` sets every name that the archive lists,
 //! and so could replace an image that is no part of the release.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use serde::Deserialize;
@@ -71,6 +72,19 @@ pub(super) fn check(path: &Path, name: &str) -> Result<(), Error> {
     }
     // Without a manifest, Docker would take the names from a file of an older format.
     if has_manifest { Ok(()) } else { Err(Error::Foreign) }
+}
+
+/// Docker gives some entries the time at which it saves them. The files of the image lie inside the layers, and keep theirs.
+pub(super) fn clear_times(path: &Path) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    for entry in tar::Archive::new(&file).entries_with_seek()? {
+        let entry = entry?;
+        let mut header = entry.header().clone();
+        header.set_mtime(0);
+        header.set_cksum();
+        file.write_all_at(header.as_bytes(), entry.raw_header_position())?;
+    }
+    Ok(())
 }
 
 /// For a name without a tag, `docker save` would take all tags.
@@ -147,6 +161,16 @@ mod tests {
         assert!(!passes(&[("repositories", r#"{"postgres":{"17":"00"}}"#)]));
     }
 
+    #[test]
+    fn two_archives_of_one_image_become_the_same() {
+        let [earlier, later] = [1, 2].map(|seconds| archive(&[("blobs/sha256/00", "layer"), OWN], seconds));
+        for file in [&earlier, &later] {
+            clear_times(file.path()).unwrap();
+            check(file.path(), "shop").unwrap();
+        }
+        assert_eq!(std::fs::read(earlier).unwrap(), std::fs::read(later).unwrap());
+    }
+
     fn index_of(name: &str) -> String {
         format!(
             r#"{{"manifests":[{{"annotations":{{"{NAME_ANNOTATION}":"{name}","{TAG_ANNOTATION}":"latest"}}}}]}}"#
@@ -154,14 +178,19 @@ mod tests {
     }
 
     fn passes(files: &[(&str, &str)]) -> bool {
+        check(archive(files, 0).path(), "shop").is_ok()
+    }
+
+    fn archive(files: &[(&str, &str)], unix_s: u64) -> tempfile::NamedTempFile {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut builder = tar::Builder::new(file.as_file());
         for (path, text) in files {
             let mut header = tar::Header::new_ustar();
             header.set_size(text.len().try_into().unwrap());
+            header.set_mtime(unix_s);
             builder.append_data(&mut header, path, text.as_bytes()).unwrap();
         }
-        builder.finish().unwrap();
-        check(file.path(), "shop").is_ok()
+        builder.into_inner().unwrap();
+        file
     }
 }

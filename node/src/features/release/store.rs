@@ -28,7 +28,7 @@ use stead_proto::features::release::listing::{Blob, Listing};
 use stead_proto::id::Digest;
 use stead_proto::limits::LISTING_BYTES_MAX;
 
-use super::{Error, system};
+use super::{Error, image_archive, system};
 use crate::base::text::hex;
 use crate::base::{disk, no_follow, replace};
 
@@ -111,9 +111,20 @@ impl Store {
 
     /// Takes those of `lacking` that are files of this server, and have not changed since they were listed.
     pub(super) fn add_own(&self, own: &Listing, lacking: &mut BTreeSet<Blob>) -> Result<(), Error> {
-        for (path, entry) in &own.files {
+        self.add_files("", own, lacking)
+    }
+
+    /// Takes those of `lacking` that lie below `top`, under the paths of this listing.
+    pub(super) fn add_files(
+        &self,
+        top: &str,
+        listing: &Listing,
+        lacking: &mut BTreeSet<Blob>,
+    ) -> Result<(), Error> {
+        for (path, entry) in &listing.files {
             let Some(blob) = entry.blob().filter(|blob| lacking.contains(blob)) else { continue };
-            let path = Path::new(OsStr::from_bytes(path));
+            let path = [top.as_bytes(), path].concat();
+            let path = Path::new(OsStr::from_bytes(&path));
             let file = no_follow::open_path(path.parent().unwrap_or(path)).and_then(|parent| {
                 no_follow::open_file(&parent, path.file_name().unwrap_or_default().as_bytes())
             });
@@ -124,6 +135,18 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Makes the archives of the images that this server has already. Another version of Docker may make other bytes, and those stay lacking.
+    pub(super) async fn add_own_images(&self, own: &Listing, wanted: &Listing, lacking: &mut BTreeSet<Blob>) {
+        for (name, image) in &wanted.images {
+            let is_here = own.images.get(name).is_some_and(|own| own.digest == image.digest);
+            if let Some(archive) = image.archive.filter(|archive| is_here && lacking.contains(archive))
+                && let Ok(made) = self.add_image(name, archive.bytes).await
+            {
+                lacking.remove(&made);
+            }
+        }
     }
 
     /// Copies this server's release, and returns the listing of the copy.
@@ -199,6 +222,7 @@ impl Store {
         let partial = self.blobs().join("partial");
         self.ensure_room(bytes)?;
         system::save_image(name, &partial).await?;
+        image_archive::clear_times(&partial).map_err(Error::at(&partial))?;
         let keep = |blob: Blob| fs::rename(&partial, self.path_of(&blob.digest)).map(|()| blob);
         let kept = File::open(&partial).and_then(|file| copy_and_hash(file, io::sink())).and_then(keep);
         kept.map_err(Error::at(&partial))

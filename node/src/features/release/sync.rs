@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::installer::{self, Installation};
 use super::scans::in_background;
 use super::{Error, Server};
+use crate::base::seed;
 use crate::features::context::POLL_EVERY;
 use crate::log_events;
 
@@ -150,6 +151,8 @@ impl Work<'_> {
             scope.filter(|scope| release.permits(scope, &wanted)).ok_or(Error::Foreign)?;
             let mut lacking = store.reserve(wanted.blobs())?;
             store.add_own(&own, &mut lacking)?;
+            store.add_files(seed::DIRECTORY, &wanted, &mut lacking)?;
+            store.add_own_images(&own, &wanted, &mut lacking).await;
             Ok((own.differences(&wanted).is_empty(), lacking))
         })
         .await?;

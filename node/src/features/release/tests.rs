@@ -115,6 +115,17 @@ async fn an_installation_gives_the_listed_files_and_keeps_the_ignored_and_the_re
 }
 
 #[tokio::test]
+async fn a_seed_gives_only_the_files_that_it_has_unchanged() {
+    let (source, standby) = (Server::new(), Server::new());
+    let (wanted, seed) = (source.wanted().await, standby.directory.path().display().to_string());
+    source.run(&format!("echo 9 > changed; ln -sf same new_dir/a; cp -a --parents \"$PWD\" {seed}"));
+    let mut lacking = standby.store.reserve(wanted.blobs()).unwrap();
+    standby.store.add_files(&seed, &wanted, &mut lacking).unwrap();
+    assert_eq!(lacking, [b"2", b"3"].map(|text| super::store::blob_of(text)).into());
+    assert_eq!(standby.store.reserve(wanted.blobs()).unwrap(), lacking);
+}
+
+#[tokio::test]
 async fn an_installation_is_undone_after_any_change_and_that_may_be_interrupted_too() {
     let server = Server::new();
     let wanted = server.wanted().await;

@@ -38,6 +38,8 @@ pub(super) struct Settings {
     pub(super) path: PathBuf,
     /// For the record, the history and what is set aside.
     pub(super) home: PathBuf,
+    /// Where the [seed](crate::base::seed) would have its files.
+    pub(super) seed: PathBuf,
     pub(super) exclude: Paths,
     pub(super) intake: Intake,
 }

@@ -141,9 +141,14 @@ pub(super) fn read_blocks(
 
 /// `None` unless the file has this very block, of so many bytes.
 pub(super) fn read_block(top: &File, path: &[u8], (number, hash): Block, bytes: u64) -> Option<Vec<u8>> {
+    read_unchecked(top, path, number, bytes).filter(|data| Hash::of(data) == hash)
+}
+
+/// What the file has in the place of this block.
+pub(super) fn read_unchecked(top: &File, path: &[u8], number: u32, bytes: u64) -> Option<Vec<u8>> {
     let (file, mut data) = (open(top, path, OFlags::RDONLY).ok()??, Vec::new());
     read_at(&file, offset_of(number), bytes.min(BLOCK_BYTES), &mut data).ok()?;
-    (Hash::of(&data) == hash).then_some(data)
+    Some(data)
 }
 
 /// The file must have its final length.

@@ -153,6 +153,7 @@ impl<'a> Mirroring<'a> {
             is_first: job.is_first(),
             path: job.spec.path.clone().into(),
             home: home.into(),
+            seed: format!("{}{}", crate::base::seed::DIRECTORY, job.spec.path).into(),
             exclude: spec
                 .exclude
                 .iter()

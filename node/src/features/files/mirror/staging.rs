@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::time::Instant;
 
 use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
@@ -28,6 +29,8 @@ pub(super) struct Staging {
     directory: File,
     /// By [its place](place_of). Each block lies at its own offset.
     fetched: BTreeMap<Vec<u8>, BTreeMap<u32, Hash>>,
+    /// The last block that was looked for in the seed.
+    seeded_until: Option<(FilePath, u32)>,
 }
 
 /// All that the rest of a switch needs.
@@ -46,7 +49,7 @@ impl Staging {
         if fs::read_dir(path_of(&directory))?.next().is_some() {
             return Err(replaced());
         }
-        Ok(Self { directory, fetched: BTreeMap::new() })
+        Ok(Self { directory, fetched: BTreeMap::new(), seeded_until: None })
     }
 
     /// The blocks that the plan still needs. What an earlier snapshot has brought is used, or deleted.
@@ -88,6 +91,25 @@ impl Staging {
         start_write_back(&staged, offset_of(number) + file.inode.block_bytes(number));
         fetched.insert(number, hash);
         Ok(true)
+    }
+
+    /// Takes the blocks that the seed has. After `end` it stops, and the next call goes on from there.
+    pub(super) fn add_seed(&mut self, seed: &File, plan: &Plan, end: Instant) -> io::Result<()> {
+        for (file, (number, hash)) in self.lacking(plan)? {
+            let place = Some((file.path.clone(), number));
+            if place <= self.seeded_until {
+                continue;
+            }
+            let bytes = file.inode.block_bytes(number);
+            if let Some(data) = disk::read_unchecked(seed, file.path.as_bytes(), number, bytes) {
+                self.add(file, (number, hash), &data)?;
+            }
+            self.seeded_until = place;
+            if Instant::now() >= end {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Nothing must be lacking. `scanner` learns of the new files, so that it need not read them again.

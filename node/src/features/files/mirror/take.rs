@@ -24,8 +24,8 @@ use super::manifest::{Manifest, parent_of};
 use super::plan::Plan;
 use super::scanner::Scanner;
 use super::staging::Staging;
-use crate::base::clock;
 use crate::base::disk::{Stamp, total_and_free_bytes};
+use crate::base::{clock, no_follow};
 use crate::features::files::intake::{CHANGE_BYTES, over_quota};
 use crate::features::files::omissions::Omission;
 use crate::features::files::peer::Peer;
@@ -113,6 +113,9 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
         let mut staging = copy.staging.take().map_or_else(|| Staging::new(&top), Ok)?;
         if target.cause == Cause::Restore {
             stage_own_blocks(copy, &top, &old, &plan, &mut staging)?;
+        }
+        if let Ok(seed) = no_follow::open_path(&copy.settings.seed) {
+            staging.add_seed(&seed, &plan, target.end)?;
         }
         let wanted = staging.lacking(&plan)?;
         match fetch::blocks(target.peer, &mut staging, &wanted, target.end) {

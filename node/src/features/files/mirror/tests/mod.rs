@@ -62,6 +62,21 @@ fn a_change_of_a_large_file_and_a_rename_cost_only_themselves() {
 
 #[needs(root, "rsync")]
 #[test]
+fn only_what_the_seed_lacks_or_has_wrong_travels() {
+    let [mut holder, mut standby] = [1, 2].map(Server::new);
+    holder.run("mkdir d; head -c 20M /dev/urandom > d/large; seq 9 | tee d/short linked gone");
+    standby.run(&format!("cp -a {} ../seed", holder.path().display()));
+    standby.run(
+        "cd ../seed; printf 12345678 | dd of=d/large bs=1M seek=7 conv=notrunc; seq 3 > d/short; rm gone; ln -sf /dev/zero linked; echo > extra",
+    );
+    holder.begin(&standby);
+    follow(&mut holder, &mut standby);
+    assert!(holder.sent_bytes.get() < 100_000, "{} bytes", holder.sent_bytes.get());
+    assert_equal(&holder.path(), &standby.path());
+}
+
+#[needs(root, "rsync")]
+#[test]
 fn a_snapshot_arrives_although_its_blocks_were_overwritten_since() {
     let [mut holder, mut standby] = servers("echo 1 | tee a b");
     holder.run("echo 2 | tee a b");
@@ -337,6 +352,7 @@ impl Server {
             is_first: false,
             path: directory.path().canonicalize().unwrap().join("data"),
             home: directory.path().join("agent"),
+            seed: directory.path().canonicalize().unwrap().join("seed"),
             exclude: [path("var/cache")].into(),
             intake: Intake { root: true, ..Intake::default() },
         };
