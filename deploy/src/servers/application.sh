@@ -141,15 +141,30 @@ host_names() {
 
 uses() {
     [ -e "$2" ] && ! is_system "$2" || return 0
-    # A language that a user has installed, such as ~/.nvm, works only as a whole.
     for parent in $homes; do
+        if [ "${2%/}" = "$parent" ] && [ -z "$(has_code "$parent")" ]; then
+            uses_files_in "$1" "$parent"
+            return
+        fi
+        # A language that a user has installed, such as ~/.nvm, works only as a whole.
         case $2 in "$parent"/.*/*) tools=${2#"$parent"/} ;; *) continue ;; esac
+        case $tools in */bin/* | */node_modules/*) ;; *) [ -f "$2" ] && [ -x "$2" ] || continue ;; esac
         describe "$parent/${tools%%/*}"
         say tools "$1" "$parent/${tools%%/*}"
     done
     ! is_system "$(realpath -e -- "$2")" || return 0
     say uses "$1" "$2"
     describe "$2"
+}
+
+# Usage: uses_files_in UNIT HOME. A home has keys, so it is never copied as a whole. Its directories are found like those of any home.
+uses_files_in() {
+    for line in $(find_paths "$2" -maxdepth 1 -type f \( ! -name '.*' -o -name '.env*' \) -regextype posix-extended \
+        ! -regex '.*([.](log|pid|lock|out)|-(wal|shm|journal))' -print0); do
+        decode "$line"
+        say uses "$1" "$decoded"
+        describe "$decoded"
+    done
 }
 
 # What lies beside the paths that something names in this directory.
@@ -343,6 +358,10 @@ conffiles=$(dpkg-query --show --showformat '${Package}\n${Conffiles}\n' 2> /dev/
 for path in $(echo "$conffiles" | awk 'NF { print $1 "  " $2 }' | md5sum --check 2> /dev/null | sed -n 's/: FAILED$//p'); do
     say edited "$(echo "$conffiles" | awk -v path="$path" '$2 == path { print $3; exit }')" "$path"
 done
+# The directories of packages in /etc that have further files, such as a php.ini or what somebody has added to a conf.d.
+{ echo "$conffiles"; find /etc -mindepth 2 -xdev -type f 2> /dev/null; } | awk 'NF == 3 { known[$2] } /^\// && !($0 in known)' | cut -d / -f 1-3 |
+    grep -Ex '/etc/[-_.[:alnum:]]+' | sort -u | xargs --no-run-if-empty dpkg-query --search 2> /dev/null |
+    sed -En 's/:[a-z0-9]+//g; s/,//g; s,^([^/]*): (/.*),\2\t\1,p' | while IFS=$tab read -r path packages; do say extended "$path" "$packages"; done
 {
     find /etc -maxdepth 1 -type f -regextype posix-extended -regex '.*[.](cfg|conf|env|ini|json|toml|ya?ml)'
     find /etc/default /etc/logrotate.d /etc/security/limits.d /etc/tmpfiles.d -maxdepth 1 -type f ! -name '*.dpkg-*' ! -name '*.ucf-*'
@@ -372,6 +391,7 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
     case $newline$homes$newline in *"$newline$home$newline"*) ;; *) continue ;; esac
     # What `pm2 save` has written. The rest there is of one run.
     [ ! -f "$home/.pm2/dump.pm2" ] || say file "$home/.pm2/dump.pm2"
+    age=$(ps -o etimes=,unit= -u "$user" 2> /dev/null | awk '$2 ~ /[.]service$/ && $2 !~ /^user@/ { print $1 }' | sort -n | tail -n 1)
     for path in $(find_paths "$home" -mindepth 1 -maxdepth 1 -type d ! -empty -name '.*' -print0
         for parent in $HIDDEN_PARENTS; do find_paths "$home/$parent" -mindepth 1 -maxdepth 1 -type d ! -empty -print0; done); do
         decode "$path"
@@ -380,6 +400,7 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
         describe "$path"
         # A language, or a program with its libraries.
         if [ -d "$path/bin" ] || [ -d "$path/versions" ] || [ "${path%/*}" = "$home/.local" ]; then say file "$path"; else say hidden "$path"; fi
+        if [ -n "$age" ] && [ -n "$(find "$path" -type f -newermt "$age seconds ago" -printf 1 -quit)" ]; then say written "$path"; fi
     done
 done
 for engine in $OTHER_ENGINES; do

@@ -284,6 +284,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::docker_run::play,
     ),
     on_trixie(
+        "protect-large",
+        "`stead protect` for a site with 2 GB of uploads is timed beside rsync",
+        cases::LARGE_SHOP_IMAGES,
+        protect::large::play,
+    ),
+    on_trixie(
         "protect-rehearsed",
         "A site that lacks a file, and five broken standbys, fail the rehearsal; the live server stays as it was",
         cases::SHOP_BEHIND_NGINX_IMAGES,

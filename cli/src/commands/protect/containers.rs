@@ -222,7 +222,21 @@ impl<'a> Part<'a> {
                 ));
             }
         }
+        self.refuse_hidden_mounts(plan);
         self.add_layer(plan, survey);
+    }
+
+    /// stead's override keeps a volume without a name, and wins over a mount that the Compose file has got since.
+    fn refuse_hidden_mounts(&self, plan: &mut Plan) {
+        let Some(project) = self.project else { return };
+        let has_name = |target: &str| self.volumes.iter().any(|it| it.is_named && it.target == target);
+        for Volume { target, .. } in self.volumes.iter().filter(|it| !it.is_named && has_name(&it.target)) {
+            plan.obstacles.push(format!(
+                "The Compose file has a mount for {target} of {}, but the container still uses a volume without a name there. Copy its data, take it out of {} if it stands there, and run `docker compose up --detach`.",
+                self.name,
+                project.override_file()
+            ));
+        }
     }
 
     /// With the path of its data. The error is the fate of all its volumes.

@@ -126,6 +126,14 @@ fn a_volume_without_a_name_is_copied_and_keeps_the_name_that_docker_has_given_it
 }
 
 #[test]
+fn a_mount_that_the_override_hides_is_an_obstacle() {
+    let service =
+        json!({ "image": "chat", "volumes": [{ "type": "bind", "source": "/srv/chat", "target": "/data" }] });
+    let plan = shop_with(&service, &[volume(&"a".repeat(64), "/data")], "").1;
+    assert!(plan.obstacles.concat().contains("still uses a volume without a name"), "{plan:?}");
+}
+
+#[test]
 fn a_redis_without_any_volume_is_a_cache_and_the_plan_says_so() {
     let plan = shop_with(&json!({ "image": "redis:8" }), &[], "").1;
     assert_eq!(*fate_of(&plan, "container more"), Fate::Cache);

@@ -62,6 +62,7 @@ pub(super) async fn extend(
     }
     let before = SiteFile::parse(&shown, &file.text).map_err(Failure::Problems)?.site;
     let (unchanged, file) = (file.clone(), with_redeployed(file, &first.survey)?);
+    let is_redeployed = file.site != before;
     let wishes = Wishes { domains: &args.domains, caches: &args.caches, left_out: &args.left_out };
     let mut growth = Growth::find(&file.site, [&first.survey, &standby.survey], &wishes);
     let gone = gone(&file.site, &first.survey);
@@ -96,6 +97,9 @@ pub(super) async fn extend(
             standby.name
         );
         confirm(&terminal_safe(&question), args.yes).await?;
+    } else if is_redeployed {
+        confirm(&format!("stead will write that to {shown}, and copy it to {}.", standby.name), args.yes)
+            .await?;
     }
     file::replace(&args.site, text.as_bytes())
         .map_err(|error| Failure::Failed(format!("cannot write {shown}: {error}")))?;

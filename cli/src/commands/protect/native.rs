@@ -6,6 +6,7 @@ use super::{cron, packages, people, php, redis, rest};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use stead_proto::features::database::spec::{Installation, MYSQL_UNIT, cluster_of_unit};
+use stead_proto::features::files::spec::Owners;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_plain_path;
 
@@ -16,8 +17,10 @@ const SYSTEM_UNITS: &str = "systemd- dbus ssh cron getty@ serial-getty@ console-
     networkd- NetworkManager ModemManager ifup@ dhcpcd unbound dnsmasq tailscaled wg-quick@ packagekit auditd acpid haveged uuidd smartmontools \
     mdmonitor open-vm-tools vgauth amazon-ssm google- apache-htcacheclean memcached fwupd upower walinuxagent";
 const REDIS_UNITS: &str = "redis valkey";
+/// Only a mirror can copy their data.
 const STORE_UNITS: &str =
-    "mongod rabbitmq elasticsearch opensearch meilisearch influx clickhouse couchdb minio dovecot";
+    "mongod elasticsearch opensearch meilisearch influx clickhouse couchdb minio dovecot";
+const INBOXES: &str = "/var/mail";
 
 /// `standby` is unknown in a check.
 pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>, caches: &[String]) {
@@ -80,6 +83,9 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
     let name = unit.name.as_str();
     let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
     let is_cache = caches.iter().any(|cache| [name, stem].contains(&cache.as_str()));
+    if let Some(why) = refusal(plan, survey, name).filter(|_| !is_cache) {
+        return plan.leave(name, stem, why);
+    }
     match name {
         MYSQL_UNIT => return plan.add(name, stem, Fate::Database(Installation::MySql)),
         _ if name == "mariadb.service" || cluster_of_unit(name).is_some() => {
@@ -96,11 +102,10 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
         _ if is_cache => plan.add(name, stem, Fate::Cache),
         _ if begins_with_any(name, REDIS_UNITS) => add_redis(plan, survey, name, stem),
         _ if begins_with_any(name, STORE_UNITS) => {
-            return plan.leave(
-                name,
-                stem,
-                "stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md",
-            );
+            plan.jobs.push(Job::of_unit(stem, name, 0));
+            if stem == "dovecot" {
+                plan.add(INBOXES, stem, Fate::Mirror { is_of_root: true, owners: Owners::Names });
+            }
         }
         _ if plan.stops_php && php::runs_in(name) => plan.jobs.push(Job::of_unit(stem, name, 1)),
         _ if WEB_SERVERS.contains(&name) => plan.web_server = Some(name.into()),
@@ -126,6 +131,22 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
     }
     plan.release.units.extend([unit.name.clone(), unit.started.clone()]);
     plan.add_paths_of(survey, name, stem);
+}
+
+/// Why the unit of a store cannot become a job.
+fn refusal(plan: &Plan, survey: &Survey, unit: &str) -> Option<&'static str> {
+    let takes_mail = survey.listeners.iter().any(|listener| listener.is_public && listener.port == 25);
+    if unit.starts_with("rabbitmq") {
+        Some("its data works only on a server with this host name")
+    } else if unit.starts_with("dovecot") && takes_mail {
+        Some("this server takes mail from others, and stead cannot move a mail server")
+    } else if begins_with_any(unit, STORE_UNITS) && plan.mirrors.is_none() {
+        Some(
+            "only a mirror can copy this store, and that needs an application that is stopped on the standby",
+        )
+    } else {
+        None
+    }
 }
 
 fn add_redis(plan: &mut Plan, survey: &Survey, unit: &str, name: &str) {

@@ -37,9 +37,15 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>) {
         plan.release.packages.contains(package) || plan.places.iter().any(|place| place.user == *package)
     };
     let whole = Vec::from_iter(survey.settings.iter().filter(|(package, _)| is_used(plan, package)));
+    let is_database = |package: &str| DATABASES.iter().any(|own| package.starts_with(own));
     for (package, path) in whole.into_iter().chain(survey.edited.iter().filter(|(it, _)| is_missing(it))) {
-        if is_plain_path(path) && !DATABASES.iter().any(|own| package.starts_with(own)) {
+        if is_plain_path(path) && !is_database(package) {
             plan.add(path, package, Fate::Release);
+        }
+    }
+    for (path, packages) in survey.extended.iter().filter(|(path, _)| is_plain_path(path)) {
+        if packages.iter().all(|package| is_missing(package) && !is_database(package)) {
+            plan.add(path, "", Fate::Release);
         }
     }
     let is_new = |path: &&String| standby.is_some_and(|standby| !standby.own_settings.contains(*path));

@@ -39,7 +39,12 @@ pub(super) fn is_job_in(site: &Site) -> bool {
 }
 
 pub(super) fn add_sessions(plan: &mut Plan, survey: &Survey) {
-    let Some(sessions) = &survey.sessions else { return };
+    let Some(sessions) = &survey.sessions else {
+        if survey.installed.contains("php-common") && survey.units.iter().any(|unit| runs_in(&unit.name)) {
+            plan.notes.push("PHP has no session files now, so none will be copied. If your application keeps its logins in them, log in to it once, and begin again.".into());
+        }
+        return;
+    };
     if plan.stops_php {
         plan.add(sessions, "php", Fate::Mirror { is_of_root: true, owners: Owners::Names });
         plan.jobs.push(Job::of_unit("php-sessions", SESSION_CLEANER, 0));

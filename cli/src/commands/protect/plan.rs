@@ -227,9 +227,10 @@ impl Plan {
             _ if !is_plain_path(path) => {
                 Fate::Uncovered("its path has other characters than letters, digits and - _ . @ +".into())
             }
-            _ if survey.sqlite.contains_key(path) => {
+            _ if survey.sqlite.contains_key(path) && self.application.is_some() => {
                 Fate::Uncovered("it is a SQLite database that is mounted without its directory".into())
             }
+            _ if survey.sqlite.contains_key(path) => sqlite(survey, path),
             (_, Some(file)) if is_release => Fate::Uncovered(format!(
                 "{file} belongs to a store, and lies among code or settings. Give the store a directory of its own"
             )),
@@ -253,21 +254,10 @@ impl Plan {
         }
         let is_covered = !matches!(fate, Fate::Uncovered(_));
         let databases =
-            Vec::from_iter(survey.sqlite.iter().filter(|(file, _)| is_covered && needs_section(self, file)));
+            Vec::from_iter(survey.sqlite.keys().filter(|file| is_covered && needs_section(self, file)));
         self.add(path, user, fate);
-        for (file, owner) in databases {
-            let directory = parent_of(file);
-            let fate =
-                shared(survey, [file, directory], Some(*owner), |is_of_root| Fate::Sqlite { is_of_root });
-            self.add(
-                file,
-                user,
-                if is_plain_path(file) {
-                    fate
-                } else {
-                    Fate::Uncovered("its path has unusual characters".into())
-                },
-            );
+        for file in databases {
+            self.add(file, user, sqlite(survey, file));
         }
     }
 
@@ -409,6 +399,14 @@ impl Fate {
             Self::Uncovered(_) => 5,
         }
     }
+}
+
+fn sqlite(survey: &Survey, file: &str) -> Fate {
+    if !is_plain_path(file) {
+        return Fate::Uncovered("its path has unusual characters".into());
+    }
+    let owner = survey.sqlite.get(file).copied();
+    shared(survey, [file, parent_of(file)], owner, |is_of_root| Fate::Sqlite { is_of_root })
 }
 
 fn shared(

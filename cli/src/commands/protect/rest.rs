@@ -18,6 +18,12 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
     for path in &survey.found {
         add_directory(plan, survey, path);
     }
+    // A unit may name the file of a store, whose directory has got a mirror only now.
+    let mirrors = plan.places.iter().filter(|place| matches!(place.fate, Fate::Mirror { .. }));
+    let mirrors = Vec::from_iter(mirrors.map(|place| place.path.clone()));
+    plan.places.retain(|place| {
+        !survey.stores.contains(&place.path) || !mirrors.iter().any(|mirror| is_within(&place.path, mirror))
+    });
     for file in &survey.files {
         let fate = if is_plain_path(file) {
             Fate::Release
@@ -58,7 +64,7 @@ fn add_directory(plan: &mut Plan, survey: &Survey, path: &str) {
             Some(why) => plan.leave(real, "", format!("{why}. If the site needs it, add it to [files]")),
             None => plan.add_path(survey, path, user, Purpose::Settings),
         }
-    } else if parent_of(real).ends_with("/.config") {
+    } else if parent_of(real).ends_with("/.config") && !survey.written.contains(real) {
         plan.add_path(survey, path, user, Purpose::Settings);
     } else if real.starts_with("/var/lib/") && real.ends_with("/cache") {
         plan.add(real, user, Fate::Cache);

@@ -72,6 +72,8 @@ pub(super) struct Survey {
     pub(super) settings: Vec<(String, String)>,
     /// The same for single files that somebody has edited.
     pub(super) edited: Vec<(String, String)>,
+    /// Directories in /etc with files that no package lists, each with the packages that have the directory.
+    pub(super) extended: BTreeMap<String, Vec<String>>,
     /// Files of settings in /etc that are of no package.
     pub(super) own_settings: BTreeSet<String>,
     /// Packages, each with one that is installed only because it is recommended.
@@ -82,7 +84,9 @@ pub(super) struct Survey {
     pub(super) found: Vec<String>,
     /// Those of them that are hidden in the home of a service.
     pub(super) hidden: BTreeSet<String>,
-    /// The same for single files, and for settings in /etc.
+    /// Those of the hidden ones that have changed since their user's service has started.
+    pub(super) written: BTreeSet<String>,
+    /// The same as `found` for single files, and for settings in /etc.
     pub(super) files: Vec<String>,
     /// The directories of Podman and of a rootless Docker.
     pub(super) engines: BTreeSet<String>,
@@ -250,6 +254,9 @@ impl Survey {
             ["volume-with-options", name] => _ = self.volumes_with_options.insert(name.into()),
             ["acme", path] => _ = self.acme.insert(path.into()),
             ["edited", package, path] => self.edited.push((package.into(), path.into())),
+            ["extended", path, packages] => {
+                self.extended.insert(path.into(), packages.split(' ').map(String::from).collect());
+            }
             ["own-setting", path] => _ = self.own_settings.insert(path.into()),
             ["recommends", package, other] => self.recommends.push((package.into(), other.into())),
             ["own-logins", path] => self.own_logins.push(path.into()),
@@ -270,6 +277,7 @@ impl Survey {
                 self.found.push(path.into());
                 self.hidden.insert(path.into());
             }
+            ["written", path] => _ = self.written.insert(path.into()),
             ["engine", path] => _ = self.engines.insert(path.into()),
             ["sessions", path] => self.sessions = Some(path.into()),
             ["cron", path, lines] => _ = self.crontabs.insert(path.into(), lines.parse().ok()?),

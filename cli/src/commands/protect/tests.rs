@@ -58,7 +58,7 @@ fn what_stead_cannot_copy_is_named() {
         "layer|/shop-app-1|/app/public/photo.jpg".into(),
         format!("unused|{VOLUMES}/old/_data"),
         "cron|/var/spool/cron/crontabs/root|1".into(),
-        "unit|mongod.service|0|mongod.service|mongod".into(),
+        "unit|rabbitmq-server.service|0|rabbitmq-server.service|rabbitmq".into(),
         "unit|redis-server.service|0|redis-server.service|redis".into(),
         "place|/opt/films|d|0|0|5|9000000|0\nfound|/opt/films".into(),
         "stray|3000|node".into(),
@@ -70,7 +70,7 @@ fn what_stead_cannot_copy_is_named() {
     it has written /app/public/photo.jpg outside its volumes. Give that a volume
     no container uses this volume
     its jobs are unguarded, and stay on this server. Move them to /etc/cron.d, each as `/usr/local/bin/stead if-holder -- sh -c '…'`, with the whole command inside the quotes. No &&, ;, | or > may stand outside
-    stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md
+    its data works only on a server with this host name
     stead has not found its data. If the site can lose its data, add --cache redis-server
     it is large, and nothing that runs names it. If the site needs it, add it to [files]
     it was started in a login, so nothing would start it on the standby. Give it a unit

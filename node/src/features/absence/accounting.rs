@@ -12,7 +12,7 @@ use stead_proto::features::absence::accounting::{
     HIDDEN_PARENTS, OTHER_ENGINES, PARENTS, PARTS_MAX, Part, SYSTEM_STATE, hidden_exceptions, hosts_in,
     is_label_of_hosts, is_of_system,
 };
-use stead_proto::features::absence::stores::{Store, uncovered};
+use stead_proto::features::absence::stores::uncovered;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Observation;
 use stead_proto::roster::bounded_text;
@@ -73,19 +73,10 @@ pub(crate) async fn look(me: NodeId, state: Arc<State>) -> Option<Vec<Part>> {
     let find = move || {
         let mut parts = find(&Root::of_this_server(), &state.site, &containers, &units);
         let stores = stores::of_this_server(&state, me);
-        let others = uncovered(&stores, &state.site, &name).into_iter();
-        parts
-            .extend(others.filter(|store| !is_mirrored_redis(&state.site, store)).filter_map(Part::of_store));
+        parts.extend(uncovered(&stores, &state.site, &name).into_iter().filter_map(Part::of_store));
         parts.into_iter().filter(|part| !accounting.leaves_out(&part.label())).take(PARTS_MAX).collect()
     };
     tokio::task::spawn_blocking(find).await.ok()
-}
-
-/// One that has saved nothing yet gets a mirror of its package's directory.
-fn is_mirrored_redis(site: &Site, store: &Store) -> bool {
-    let Store::Cache { unit: Some(unit), .. } = store else { return false };
-    let directory = format!("/var/lib/{}", unit.trim_end_matches("-server.service"));
-    site.files.values().any(|spec| spec.mirror().is_some() && spec.path == directory)
 }
 
 async fn active_units() -> Option<Vec<String>> {
@@ -271,7 +262,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (root, unnamed) =
             (Root(directory.path().into()), format!("{VOLUMES}/{}/_data/a", "0".repeat(64)));
-        let files = "/srv/stacks/shop/compose.yaml /srv/stacks/ntfy/compose.yaml /srv/old/a /opt/containerd/a /opt/.hidden/a \
+        let files = "/srv/stacks/shop/compose.yaml /srv/stacks/ntfy/compose.yaml /srv/old/a /var/vmail/a /var/cache/a /opt/containerd/a /opt/.hidden/a \
             /root/drafts/deep/a /var/lib/docker/volumes/ntfy_cache/_data/a /etc/systemd/system/shop.service /etc/systemd/system/mail.timer";
         for file in files.split_whitespace().chain([&*unnamed]).map(|file| root.join(file)) {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -299,7 +290,7 @@ mod tests {
         let units = ["shop.service", "mail.timer", "ssh.service"].map(String::from);
         assert_eq!(
             Vec::from_iter(find(&root, &site, &containers, &units).iter().map(Part::label)).join(", "),
-            "container ntfy, mail.timer, /root/drafts, /srv/stacks/ntfy, /var/lib/docker/volumes/ntfy_cache/_data, new.org, ntfy.org"
+            "container ntfy, mail.timer, /root/drafts, /srv/stacks/ntfy, /var/lib/docker/volumes/ntfy_cache/_data, /var/vmail, new.org, ntfy.org"
         );
     }
 
@@ -319,23 +310,6 @@ mod tests {
             let parts = find(&root, &Site::default(), &containers, &[]);
             assert_eq!(parts.contains(&Part::Path(volume.clone())), is_found, "{target}");
         }
-    }
-
-    #[test]
-    fn a_redis_is_covered_by_a_mirror_of_its_own_directory() {
-        let mirror = json!({ "endpoint": "www", "exclude": [], "owners": "Names" });
-        let spec = json!({ "on": [], "path": "/var/lib/redis", "every_ms": 1, "kind": { "Mirror": mirror } });
-        let site = Site {
-            files: [("redis".parse().unwrap(), serde_json::from_value(spec).unwrap())].into(),
-            ..Site::default()
-        };
-        let is_covered = |unit: &str| {
-            is_mirrored_redis(&site, &Store::Cache { product: "Redis".into(), unit: Some(unit.into()) })
-        };
-        assert_eq!(
-            ["redis-server.service", "valkey-server.service", "redis-server@b.service"].map(is_covered),
-            [true, false, false]
-        );
     }
 
     #[test]

@@ -15,14 +15,14 @@ pub const PARTS_MAX: usize = 32;
 const LEAVE_OUT_MAX: usize = 256;
 
 /// Each directory in these and in the homes is accounted for.
-pub const PARENTS: &str =
-    "/srv /opt /var/www / /mnt /media /usr/local /usr/local/etc /usr/local/lib /usr/local/share";
+pub const PARENTS: &str = "/srv /opt /var/www / /var /var/local /var/opt /mnt /media /usr/local /usr/local/etc /usr/local/lib /usr/local/share";
 /// Except those of the system, of Docker and of the provider: by their names, and by their paths.
 pub const SYSTEM_NAMES: &str =
     "lost+found snap containerd cni stead digitalocean google aws amazon microsoft";
 pub const SYSTEM_PATHS: &str = "/bin /boot /dev /efi /etc /home /lib /lib32 /lib64 /libx32 /media /mnt /opt /proc /root /run /sbin /srv \
     /sys /tmp /usr /var /usr/local/bin /usr/local/etc /usr/local/include /usr/local/lib /usr/local/sbin /usr/local/share /usr/local/src \
-    /usr/local/share/ca-certificates /usr/local/share/fonts /usr/local/share/man";
+    /usr/local/share/ca-certificates /usr/local/share/fonts /usr/local/share/man /var/backups /var/cache /var/crash /var/db /var/lib \
+    /var/local /var/log /var/mail /var/metrics /var/opt /var/spool /var/tmp /var/www";
 /// So is each directory of a user in `/var/lib`, unless its name begins with one of these.
 pub const SYSTEM_STATE: &str = "apt docker containerd mysql mariadb postgresql systemd nginx stead chrony ntp postfix exim4 polkit snapd \
     landscape tpm fwupd unbound bind colord dhcpcd apache2 caddy update-notifier";

@@ -5,7 +5,7 @@ use crate::features::jobs::spec::JobTarget;
 use crate::id::Name;
 use crate::site::Site;
 use crate::site::values::is_within;
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,11 +27,17 @@ pub fn uncovered<'a>(stores: &'a [Store], site: &Site, server: &Name) -> Vec<&'a
         site.databases.values().filter(|spec| spec.on.contains(server)).collect();
     let files = || site.files.values().filter(|spec| spec.on.contains(server));
     let mut redis = Vec::from_iter(files().filter_map(|spec| site.redis_of(spec)));
+    let has_mirror_of = |unit: &str| {
+        let directory = format!("/var/lib/{}", unit.trim_end_matches("-server.service"));
+        files().any(|spec| spec.mirror().is_some() && spec.path == directory)
+    };
     let is_uncovered = |store: &&Store| match store {
         // Each covers one, because containers are not told apart.
         Store::Database { product, unit } => {
             databases.extract_if(.., |spec| is_server_of(spec, product, unit.as_deref())).next().is_none()
         }
+        // One that has saved nothing yet gets a mirror of its package's directory.
+        Store::Cache { unit: Some(unit), .. } if has_mirror_of(unit) => false,
         Store::Cache { unit, .. } => {
             let is_it = |target: &mut &JobTarget| match target {
                 JobTarget::Unit(named) => unit.as_ref() == Some(named),
@@ -71,7 +77,7 @@ fn without_suffix(unit: &str) -> &str {
 mod tests {
     use super::*;
     use crate::features::database::spec::Alone;
-    use crate::features::files::spec::{FilesKind, FilesSpec};
+    use crate::features::files::spec::{FilesKind, FilesSpec, Mirror, Owners};
     use alloc::vec;
 
     #[test]
@@ -104,5 +110,27 @@ mod tests {
         let [whole, part] = ["/volumes/a/_data", "/volumes/ab/_data"].map(|path| Store::Volume(path.into()));
         let stores = [container.clone(), container.clone(), whole, part.clone()];
         assert_eq!(uncovered(&stores, &site, &server), [&container, &part]);
+    }
+
+    #[test]
+    fn a_redis_is_covered_by_a_mirror_of_its_own_directory() {
+        let server: Name = "web1".parse().unwrap();
+        let files = FilesSpec {
+            acknowledged: Vec::new(),
+            intake: crate::features::files::spec::Intake::default(),
+            kind: FilesKind::Mirror(Mirror {
+                endpoint: server.clone(),
+                exclude: Vec::new(),
+                owners: Owners::Names,
+            }),
+            on: vec![server.clone()],
+            path: "/var/lib/redis".into(),
+            every_ms: 5_000,
+        };
+        let site = Site { files: [(server.clone(), files)].into(), ..Site::default() };
+        let [own, valkey, second] =
+            ["redis-server.service", "valkey-server.service", "redis-server@b.service"]
+                .map(|unit| Store::Cache { product: "Redis".into(), unit: Some(unit.into()) });
+        assert_eq!(uncovered(&[own, valkey.clone(), second.clone()], &site, &server), [&valkey, &second]);
     }
 }

@@ -175,6 +175,12 @@ pub(crate) const SHOP: Case = Case {
 pub(crate) const SHOP_BEHIND_NGINX_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::SHOP.image, EMPTY_FOR_SHOP, SERVER];
 pub(crate) const SHOP_BEHIND_NGINX: Case = native(&sites::SHOP, &EMPTY_FOR_SHOP, "/srv/shop/settings.py");
+const SHOP_WITH_RSYNC: Site = sites::SHOP.on(Image::with("shop-with-rsync", SHOP_AND_RSYNC));
+const EMPTY_WITH_RSYNC: Image = Image::offering("empty-with-rsync", SHOP_AND_RSYNC);
+const SHOP_AND_RSYNC: &str = "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3 rsync";
+pub(crate) const LARGE_SHOP_IMAGES: &[Image] =
+    &[laptop::IMAGE, SHOP_WITH_RSYNC.image, EMPTY_WITH_RSYNC, SERVER];
+pub(crate) const LARGE_SHOP: Case = native(&SHOP_WITH_RSYNC, &EMPTY_WITH_RSYNC, "/srv/shop/settings.py");
 pub(crate) const WIKI_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::MEDIAWIKI.image, EMPTY_WITHOUT_NGINX, SERVER];
 pub(crate) const WIKI: Case = native(

@@ -5,6 +5,7 @@ pub(super) mod certbot;
 pub(super) mod docker_run;
 pub(super) mod grown;
 pub(super) mod interrupted;
+pub(super) mod large;
 pub(super) mod life;
 pub(super) mod rehearsed;
 pub(super) mod story;
