@@ -284,6 +284,15 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::docker_run::play,
     ),
     on_trixie(
+        "protect-roundcube",
+        "Roundcube, as a public guide sets it up, is protected, loses power, and is given back",
+        protect::guides::IMAGES,
+        |world| protect::guides::play(world, &protect::guides::ROUNDCUBE),
+    ),
+    on_trixie("protect-trac", "The same for Trac with a deploy user", protect::guides::IMAGES, |world| {
+        protect::guides::play(world, &protect::guides::TRAC)
+    }),
+    on_trixie(
         "protect-large",
         "`stead protect` for a site with 2 GB of uploads is timed beside rsync",
         cases::LARGE_SHOP_IMAGES,

@@ -331,9 +331,11 @@ fn has_place(site: &Site, Place { path, fate, .. }: &Place) -> bool {
         Fate::Sqlite { .. } | Fate::Redis { .. } => is_in_files(true),
         // A container writes there, so the release does not cover it.
         Fate::Mirror { owners: Owners::Numbers, .. } | Fate::Cache | Fate::LeftOut => is_in_files(false),
-        Fate::Directory { .. } | Fate::Mirror { .. } | Fate::Release | Fate::Uncovered(_) => {
-            site.covers(&Part::Path(path.clone()))
+        // It may have been taken for code. One that the release names itself stays there.
+        Fate::Mirror { .. } => {
+            is_in_files(false) || site.release.iter().any(|release| release.paths.contains(path))
         }
+        Fate::Directory { .. } | Fate::Release | Fate::Uncovered(_) => site.covers(&Part::Path(path.clone())),
     }
 }
 

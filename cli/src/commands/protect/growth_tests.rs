@@ -44,6 +44,16 @@ fn only_what_is_new_is_added_and_only_once() {
 }
 
 #[test]
+fn a_directory_among_code_becomes_data_once_its_service_has_written_to_it() {
+    let code = "unit|a.service|1|a.service|a\nlistener|tcp|*|443|a.service\nuses|a.service|/srv/a\nplace|/srv/a|d|33|0|9|90|1";
+    let file = site_of(&super::plan_for(&survey(code), None, &[]));
+    let first = survey(&format!("{code}\nplace|/srv/a/notes|d|33|0|2|20|0"));
+    let after = grown(&file, &first, &Wishes::default()).1;
+    assert_eq!(Vec::from_iter(after.site.files.values().map(|spec| &spec.path)), ["/srv/a/notes"]);
+    assert_eq!(grown(&after, &first, &Wishes::default()).1.site, after.site);
+}
+
+#[test]
 fn what_cannot_be_covered_is_named_until_it_is_left_out() {
     let (file, first) = (protected(), planned(&shop(), &format!("{SCRATCH}\nname|other.net")).0);
     let uncovered = |growth: &Growth| Vec::from_iter(growth.plan.uncovered().map(|place| place.path.clone()));

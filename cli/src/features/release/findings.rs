@@ -5,8 +5,10 @@ use crate::findings::{APPLY, Facts, PlannedAbsence};
 use crate::json::Severity::{Fault, Notice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind, Severity};
 use crate::words::{list, terminal_safe};
+use stead_proto::features::release::listing::Difference;
 use stead_proto::features::release::{Comparison, PART};
 use stead_proto::id::{Digest, NodeId};
+use stead_proto::site::Site;
 use stead_proto::state::State;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
@@ -68,10 +70,23 @@ fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Se
     let what = comparison.describe(&other)?;
     let remedy = if comparison.problem.is_some() {
         "Then run `stead sync`.".into()
+    } else if may_be_data(&state.site, comparison) {
+        let advice = newer::advice(state, node, comparison);
+        format!(
+            "{advice} If the application writes there, run your `stead protect` command again to copy that as data."
+        )
     } else {
         newer::advice(state, node, comparison)
     };
     Some(severity.finding(Kind::Release, format!("{name} {what}.")).remedy(remedy).on(&name))
+}
+
+/// Whether a later `stead protect` could find data among these differences.
+fn may_be_data(site: &Site, comparison: &Comparison) -> bool {
+    let is_among_code = |it: &Difference| it.name.starts_with('/') && !it.name.starts_with("/etc/");
+    site.accounting.is_some()
+        && site.endpoints.values().any(|endpoint| site.is_cold(endpoint))
+        && comparison.differences.iter().any(is_among_code)
 }
 
 /// `present` is the fingerprint of the release that all servers run.

@@ -4,6 +4,7 @@ pub(super) mod cases;
 pub(super) mod certbot;
 pub(super) mod docker_run;
 pub(super) mod grown;
+pub(super) mod guides;
 pub(super) mod interrupted;
 pub(super) mod large;
 pub(super) mod life;
