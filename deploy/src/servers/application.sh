@@ -148,7 +148,7 @@ uses() {
         fi
         # A language that a user has installed, such as ~/.nvm, works only as a whole.
         case $2 in "$parent"/.*/*) tools=${2#"$parent"/} ;; *) continue ;; esac
-        case $tools in */bin/* | */node_modules/*) ;; *) [ -f "$2" ] && [ -x "$2" ] || continue ;; esac
+        case $tools in */bin/* | */node_modules/*) ;; *) if [ -d "$2" ] || [ ! -x "$2" ]; then continue; fi ;; esac
         describe "$parent/${tools%%/*}"
         say tools "$1" "$parent/${tools%%/*}"
     done

@@ -40,7 +40,8 @@ keep() {
         done < "$place/layers"
         target=$seed$path
         # The application may have put a link in the place of a directory.
-        [ "$(realpath -m -- "${source%/*}")" = "${source%/*}" ] && [ "$(realpath -m -- "$target")" = "$target" ] || continue
+        [ "$(realpath -m -- "${source%/*}")" = "${source%/*}" ] || continue
+        [ "$(realpath -m -- "$target")" = "$target" ] || continue
         mkdir -p "${target%/*}" && mv -T -- "$source" "$target"
     done 2> /dev/null
     return 0

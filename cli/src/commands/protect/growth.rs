@@ -57,7 +57,9 @@ pub(super) async fn extend(
         return Ok(file);
     }
     if state.version < accounting::SINCE {
-        warn("nothing new is looked for until all servers are upgraded: see `stead status`.");
+        warn(
+            "nothing new is looked for until the mesh version has risen. That happens ten minutes after the last server is upgraded.",
+        );
         return Ok(file);
     }
     let before = SiteFile::parse(&shown, &file.text).map_err(Failure::Problems)?.site;

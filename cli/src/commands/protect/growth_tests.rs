@@ -45,7 +45,7 @@ fn only_what_is_new_is_added_and_only_once() {
 
 #[test]
 fn a_directory_among_code_becomes_data_once_its_service_has_written_to_it() {
-    let code = "unit|a.service|1|a.service|a\nlistener|tcp|*|443|a.service\nuses|a.service|/srv/a\nplace|/srv/a|d|33|0|9|90|1";
+    let code = "name|www.example.org\nunit|a.service|1|a.service|a\nlistener|tcp|*|443|a.service\nuses|a.service|/srv/a\nplace|/srv/a|d|33|0|9|90|1";
     let file = site_of(&super::plan_for(&survey(code), None, &[]));
     let first = survey(&format!("{code}\nplace|/srv/a/notes|d|33|0|2|20|0"));
     let after = grown(&file, &first, &Wishes::default()).1;

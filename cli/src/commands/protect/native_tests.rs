@@ -35,17 +35,17 @@ place|/var/lib/mongodb|d|110|0|9|90|0\nfound|/var/lib/mongodb\nstore|/var/lib/mo
 fn a_store_that_a_unit_names_is_covered_like_its_directory() {
     let unit = "unit|a.service|1|a.service|a\nlistener|tcp|*|443|a.service\nplace|/srv/a|d|33|0|2|40|0\nfound|/srv/a";
     for kind in ["store|/srv/a/db", "sqlite|/srv/a/db|33"] {
-        let plan =
-            planned(&format!("{unit}\nuses|a.service|/srv/a/db\nplace|/srv/a/db|f|33|0|1|9|0\n{kind}"));
+        let lines = format!("{unit}\nuses|a.service|/srv/a/db\nplace|/srv/a/db|f|33|0|1|9|0\n{kind}");
+        let plan = plan_for(&survey(&lines), None, &[]);
         assert_eq!(Vec::from_iter(plan.places.iter().map(|place| &place.path)), ["/srv/a"], "{plan:?}");
     }
 }
 
 #[test]
 fn a_directory_in_config_is_data_if_the_service_has_written_to_it() {
-    let lines = "place|/home/a/.config/a|d|1000|0|2|40|0\nhidden|/home/a/.config/a";
+    let lines = "place|/srv/a/.config/a|d|1000|0|2|40|0\nhidden|/srv/a/.config/a";
     assert_eq!(planned(lines).places[0].fate, Fate::Release);
-    assert!(planned(&format!("{lines}\nwritten|/home/a/.config/a")).places[0].fate.is_directory());
+    assert!(planned(&format!("{lines}\nwritten|/srv/a/.config/a")).places[0].fate.is_directory());
 }
 
 #[test]

@@ -192,22 +192,24 @@ fn a_hidden_directory_of_a_service_is_data_also_with_a_list_of_plugins() {
 #[test]
 fn a_service_that_works_in_its_home_is_copied_in_parts_and_its_settings_make_no_code_of_its_data() {
     let survey = survey_after(
-        r#"echo wiki:x:1234:1234::/home/wiki:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
-        mkdir -p /home/wiki /usr/local/bin; cd /home/wiki; mkdir -p .ssh .wiki .envs/a/bin files
+        r#"cd /home; wiki=$PWD/wiki
+        echo wiki:x:1234:1234::$wiki:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        mkdir -p $wiki /usr/local/bin; cd $wiki; mkdir -p .ssh .wiki .envs/a/bin files
         touch .ssh/id .bashrc .wiki/config.json .wiki/page .envs/a/bin/wiki files/a wiki.ini wiki.log users.db-wal
         printf 'SQLite format 3\0' > users.db; chown -R 1234 .
         printf '%s\n' '#!/bin/sh' 'case $* in *service,timer) echo wiki.service ;; *FragmentPath*) echo /etc/systemd/system/wiki.service ;;' \
-            '*ExecStart*) echo "argv[]=/home/wiki/.envs/a/bin/wiki /home/wiki/.wiki/config.json ;" ;;' \
-            '*WorkingDirectory*) echo WorkingDirectory=/home/wiki ;; *User*) echo wiki ;; esac' > /usr/local/bin/systemctl
+            "*ExecStart*) echo 'argv[]=$wiki/.envs/a/bin/wiki $wiki/.wiki/config.json ;' ;;" \
+            "*WorkingDirectory*) echo WorkingDirectory=$wiki ;; *User*) echo wiki ;; esac" > /usr/local/bin/systemctl
         chmod +x /usr/local/bin/systemctl"#,
     );
     let plan = plan_for(&survey, None, &[]);
     let paths = |is_so: fn(&Fate) -> bool| {
         let places = plan.places.iter().filter(|place| is_so(&place.fate));
-        BTreeSet::from_iter(places.filter_map(|place| place.path.strip_prefix("/home/wiki")))
+        BTreeSet::from_iter(places.filter_map(|place| Some(place.path.split_once("/wiki/")?.1)))
     };
-    assert_eq!(paths(Fate::is_backed_up), ["/.wiki", "/files", "/users.db"].into());
-    assert_eq!(paths(|fate| !fate.is_backed_up()), ["/.envs", "/wiki.ini"].into());
+    assert_eq!(plan.uncovered().count(), 0, "{plan:?}");
+    assert_eq!(paths(Fate::is_backed_up), [".wiki", "files", "users.db"].into());
+    assert_eq!(paths(|fate| !fate.is_backed_up()), [".envs", "wiki.ini"].into());
 }
 
 #[needs(root)]

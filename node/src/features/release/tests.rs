@@ -118,7 +118,7 @@ async fn an_installation_gives_the_listed_files_and_keeps_the_ignored_and_the_re
 async fn a_seed_gives_only_the_files_that_it_has_unchanged() {
     let (source, standby) = (Server::new(), Server::new());
     let (wanted, seed) = (source.wanted().await, standby.directory.path().display().to_string());
-    source.run(&format!("echo 9 > changed; ln -sf same new_dir/a; cp -a --parents \"$PWD\" {seed}"));
+    source.run(&format!("echo 9 > changed; ln -sf same new_dir/a; mkdir -p {seed}$PWD; cp -a . {seed}$PWD"));
     let mut lacking = standby.store.reserve(wanted.blobs()).unwrap();
     standby.store.add_files(&seed, &wanted, &mut lacking).unwrap();
     assert_eq!(lacking, [b"2", b"3"].map(|text| super::store::blob_of(text)).into());

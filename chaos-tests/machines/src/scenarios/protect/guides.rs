@@ -33,7 +33,7 @@ pub(crate) struct Guide {
 pub(crate) const ROUNDCUBE: Guide = Guide {
     set_up: include_str!("../../sites/guides/roundcube.sh"),
     user: include_str!("../../sites/guides/roundcube_user.sh"),
-    has_copy: "grep -r 'Subject: protected' /home/john/mail",
+    has_copy: "grep -r 'Subject: protected' ~john/mail",
 };
 
 pub(crate) const TRAC: Guide = Guide {

@@ -74,7 +74,7 @@ impl Scene {
     /// Changes a value that each version of the site has.
     fn edit(&self, step: u8) -> anyhow::Result<()> {
         if step == 1 {
-            return self.laptop.extend_site("[charter]\ndemote_after = '1001s'\n");
+            return self.laptop.edit_site("[charter]\n", "[charter]\ndemote_after = '1001s'\n");
         }
         self.laptop.edit_site(&format!("'100{}s'", step - 1), &format!("'100{step}s'"))
     }
