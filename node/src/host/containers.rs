@@ -55,7 +55,17 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) async fn all() -> io::Result<Vec<Self>> {
-        docker::list().await?.map_or(Ok(Vec::new()), |list| Ok(serde_json::from_str(&list)?))
+        let Some(list) = docker::list().await? else { return Ok(Vec::new()) };
+        let mut all: Vec<Self> = serde_json::from_str(&list)?;
+        // The list leaves out the path of a volume without a name.
+        let lacks_path = |mount: &Value| mount["Type"] == "volume" && source_of(mount).is_none();
+        for container in all.iter_mut().filter(|it| it.mounts.iter().flatten().any(lacks_path)) {
+            match docker::inspect(container.name()).await {
+                Err(error) if docker::is_missing(&error) => {}
+                inspected => container.mounts = serde_json::from_str::<Self>(&inspected?)?.mounts,
+            }
+        }
+        Ok(all)
     }
 
     /// Its other names are those of links.
@@ -72,7 +82,7 @@ impl Running {
     pub(crate) fn unnamed_volumes(&self) -> impl Iterator<Item = &str> {
         self.mounts.iter().flatten().filter_map(|mount| {
             let text = |key: &str| mount.get(key)?.as_str();
-            text("Source").filter(|_| {
+            source_of(mount).filter(|_| {
                 text("Name").is_some_and(is_unnamed_volume) && text("Destination").is_some_and(may_hold_data)
             })
         })
@@ -80,8 +90,13 @@ impl Running {
 
     /// The paths on the server.
     pub(crate) fn mounts(&self) -> impl Iterator<Item = &str> {
-        self.mounts.iter().flatten().filter_map(|mount| mount.get("Source")?.as_str())
+        self.mounts.iter().flatten().filter_map(source_of)
     }
+}
+
+/// An empty path would stand for the whole server.
+fn source_of(mount: &Value) -> Option<&str> {
+    mount.get("Source")?.as_str().filter(|path| !path.is_empty())
 }
 
 impl Inspected {

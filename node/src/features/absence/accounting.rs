@@ -295,6 +295,22 @@ mod tests {
     }
 
     #[test]
+    fn a_mount_of_a_database_without_a_path_hides_no_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = Root(directory.path().into());
+        std::fs::create_dir_all(root.join("/srv/new")).unwrap();
+        std::fs::write(root.join("/srv/new/a"), "").unwrap();
+        let database = json!({
+            "on": [], "installation": { "Container": "db" }, "port": 1, "alone": "Write", "patience_ms": 1, "endpoint": null, "is_direct": false,
+        });
+        let databases = [("db".parse().unwrap(), serde_json::from_value(database).unwrap())].into();
+        let listed = json!([{ "Names": ["/db"], "Mounts": [{ "Type": "tmpfs", "Source": "" }] }]);
+        let containers: Vec<Running> = serde_json::from_value(listed).unwrap();
+        let parts = find(&root, &Site { databases, ..Site::default() }, &containers, &[]);
+        assert_eq!(parts, [Part::Path("/srv/new".into())].into());
+    }
+
+    #[test]
     fn the_new_volume_of_another_docker_run_is_found() {
         let directory = tempfile::tempdir().unwrap();
         let (root, name) = (Root(directory.path().into()), "0".repeat(64));
