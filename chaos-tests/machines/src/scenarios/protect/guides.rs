@@ -12,7 +12,7 @@ use anyhow::ensure;
 
 const EMPTY: Image = Image::offering(
     "empty-for-guides",
-    "apache2 libapache2-mod-php mariadb-server dovecot-imapd roundcube roundcube-mysql trac nginx apache2-utils",
+    "apache2 libapache2-mod-php mariadb-server dovecot-imapd roundcube roundcube-mysql trac nginx apache2-utils sqlite3",
 );
 pub(crate) const IMAGES: &[Image] = &[laptop::IMAGE, EMPTY, SERVER];
 
