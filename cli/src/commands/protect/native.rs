@@ -136,11 +136,19 @@ fn add_unit(plan: &mut Plan, survey: &Survey, unit: &Unit, caches: &[String]) {
 /// Why the unit of a store cannot become a job.
 fn refusal(plan: &Plan, survey: &Survey, unit: &str) -> Option<&'static str> {
     let takes_mail = survey.listeners.iter().any(|listener| listener.is_public && listener.port == 25);
+    let store = STORE_UNITS.split_whitespace().find(|store| unit.starts_with(store));
+    // A directory of root would be taken for settings.
+    let has_data = |store: &str| {
+        let mut own = survey.places.iter().filter(|(path, facts)| facts.owner != 0 && path.contains(store));
+        store == "dovecot" || own.any(|(path, _)| survey.found.contains(path))
+    };
     if unit.starts_with("rabbitmq") {
         Some("its data works only on a server with this host name")
     } else if unit.starts_with("dovecot") && takes_mail {
         Some("this server takes mail from others, and stead cannot move a mail server")
-    } else if begins_with_any(unit, STORE_UNITS) && plan.mirrors.is_none() {
+    } else if store.is_some_and(|store| !has_data(store)) {
+        Some("stead does not know where this store has its data. Give that a mirror: see docs/mirrors.md")
+    } else if store.is_some() && plan.mirrors.is_none() {
         Some(
             "only a mirror can copy this store, and that needs an application that is stopped on the standby",
         )

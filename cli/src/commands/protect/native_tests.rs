@@ -19,7 +19,7 @@ fn the_plan_says_that_later_session_files_are_not_copied() {
 }
 
 #[test]
-fn a_store_becomes_a_job_with_a_mirror_unless_it_is_part_of_a_mail_server() {
+fn a_store_becomes_a_job_with_a_mirror_unless_its_data_is_not_found_or_it_takes_mail() {
     let stores = "unit|mongod.service|0|mongod.service|mongod\nunit|dovecot.service|0|dovecot.service|dovecot
 place|/var/lib/mongodb|d|110|0|9|90|0\nfound|/var/lib/mongodb\nstore|/var/lib/mongodb/WiredTiger";
     let plan = planned(stores);
@@ -29,6 +29,8 @@ place|/var/lib/mongodb|d|110|0|9|90|0\nfound|/var/lib/mongodb\nstore|/var/lib/mo
 
     let plan = planned(&format!("{stores}\nlistener|tcp|*|25|postfix.service"));
     assert_eq!(Vec::from_iter(plan.uncovered().map(|place| &place.path)), ["dovecot.service"]);
+    let plan = planned(&stores.replace("|d|110|", "|d|0|"));
+    assert!(plan.uncovered().any(|place| place.path == "mongod.service"), "{plan:?}");
 }
 
 #[test]

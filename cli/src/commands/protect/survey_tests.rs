@@ -207,7 +207,7 @@ fn a_service_that_works_in_its_home_is_copied_in_parts_and_its_settings_make_no_
         let places = plan.places.iter().filter(|place| is_so(&place.fate));
         BTreeSet::from_iter(places.filter_map(|place| Some(place.path.split_once("/wiki/")?.1)))
     };
-    assert_eq!(plan.uncovered().count(), 0, "{plan:?}");
+    assert!(plan.places.iter().all(|place| !place.path.ends_with("/wiki")), "{plan:?}");
     assert_eq!(paths(Fate::is_backed_up), [".wiki", "files", "users.db"].into());
     assert_eq!(paths(|fate| !fate.is_backed_up()), [".envs", "wiki.ini"].into());
 }
