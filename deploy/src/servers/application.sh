@@ -157,7 +157,7 @@ uses() {
     describe "$2"
 }
 
-# Usage: uses_files_in UNIT HOME. A home has keys, so it is never copied as a whole. Its directories are found like those of any home.
+# Usage: uses_files_in UNIT HOME. A home has keys, so it cannot be shared as a whole. Its directories are found like those of any home.
 uses_files_in() {
     for line in $(find_paths "$2" -maxdepth 1 -type f \( ! -name '.*' -o -name '.env*' \) -regextype posix-extended \
         ! -regex '.*([.](log|pid|lock|out)|-(wal|shm|journal))' -print0); do
@@ -400,7 +400,8 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
         describe "$path"
         # A language, or a program with its libraries.
         if [ -d "$path/bin" ] || [ -d "$path/versions" ] || [ "${path%/*}" = "$home/.local" ]; then say file "$path"; else say hidden "$path"; fi
-        if [ -n "$age" ] && [ -n "$(find "$path" -type f -newermt "$age seconds ago" -printf 1 -quit)" ]; then say written "$path"; fi
+        if [ -z "$age" ] || [ "${path%/*}" != "$home/.config" ]; then continue; fi
+        if [ -n "$(find "$path" -type f -newermt "$age seconds ago" -printf 1 -quit)" ]; then say written "$path"; fi
     done
 done
 for engine in $OTHER_ENGINES; do

@@ -68,7 +68,7 @@ pub(super) struct Steps<'a> {
     pub(super) file: &'a SiteFile,
     pub(super) path: &'a Path,
     pub(super) ssh: &'a str,
-    /// Then the standby gets the code, the images and the mirrors from that.
+    /// After a rehearsal, the code, the images and the mirrors do not travel again.
     pub(super) wants_rehearsal: bool,
     pub(super) wants_drill: bool,
     pub(super) runner: Runner,

@@ -84,7 +84,7 @@ pub(super) struct Survey {
     pub(super) found: Vec<String>,
     /// Those of them that are hidden in the home of a service.
     pub(super) hidden: BTreeSet<String>,
-    /// Those of the hidden ones that have changed since their user's service has started.
+    /// Those in `.config` that have changed since their user's service has started.
     pub(super) written: BTreeSet<String>,
     /// The same as `found` for single files, and for settings in /etc.
     pub(super) files: Vec<String>,

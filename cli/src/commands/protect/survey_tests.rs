@@ -1,6 +1,6 @@
 //! The real survey script, over files whose names and content an intruder has chosen.
 
-use super::plan::Fate;
+use super::plan::{Fate, Plan};
 use super::survey::Survey;
 use super::{Shown, plan_for};
 use std::collections::BTreeSet;
@@ -18,6 +18,9 @@ const EMPTY_SERVER: &str = "set -eu; cd /
         mkdir -p $1/renewal $1/live/www; echo 'server = https://ca.example.org' > $1/renewal/www.conf
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www -addext subjectAltName=DNS:www.example.org \
             -keyout /opt/key -out $1/live/www/fullchain.pem
+    }
+    add_user() {
+        echo $1:x:1234:1234::$2:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
     }
     umask 022";
 
@@ -137,7 +140,7 @@ fn without_the_unit_of_cron_a_line_is_covered_only_if_all_of_it_is_guarded() {
 fn an_application_is_copied_with_all_that_lies_beside_its_program() {
     let survey = survey_after(
         r#"cd /home; ann=$PWD/ann
-        echo ann:x:1234:1234::$ann:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        add_user ann $ann
         mkdir -p $ann/.nvm/bin $ann/shop /opt/tool /opt/digitalocean /usr/local/bin /root/dumps; cd $ann/shop
         mkdir -p releases/1 releases/2 venv/bin shared/invoices
         touch releases/1/manage.py releases/2/manage.py venv/pyvenv.cfg shared/invoices/1.pdf ../.nvm/bin/node
@@ -173,17 +176,14 @@ END
 fn a_hidden_directory_of_a_service_is_data_also_with_a_list_of_plugins() {
     let survey = survey_after(
         r#"cd /home; red=$PWD/red
-        echo red:x:1234:1234::$red:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        add_user red $red
         mkdir -p $red /usr/local/bin; cd $red; mkdir -p .flows .pm2 .cache .local/share/wiki .gems/bin .config/pip
         touch .flows/package.json .pm2/dump.pm2 .pm2/pm2.pid .cache/a .local/share/wiki/a .gems/bin/a .config/pip/a; chown -R 1234 .
         printf '%s\n' '#!/bin/sh' 'case $* in *service,timer) echo pm2.service ;; *FragmentPath*) echo /etc/systemd/system/pm2.service ;;' \
             '*User*) echo red ;; esac' > /usr/local/bin/systemctl; chmod +x /usr/local/bin/systemctl"#,
     );
     let plan = plan_for(&survey, None, &[]);
-    let paths = |is_so: fn(&Fate) -> bool| {
-        let places = plan.places.iter().filter(|place| is_so(&place.fate));
-        BTreeSet::from_iter(places.filter_map(|place| Some(place.path.split_once("/red/")?.1)))
-    };
+    let paths = |is_so: fn(&Fate) -> bool| paths_after("/red/", &plan, is_so);
     assert_eq!(paths(Fate::is_directory), [".flows", ".local/share/wiki"].into());
     assert_eq!(paths(|fate| !fate.is_directory()), [".config/pip", ".gems", ".pm2/dump.pm2"].into());
 }
@@ -193,7 +193,7 @@ fn a_hidden_directory_of_a_service_is_data_also_with_a_list_of_plugins() {
 fn a_service_that_works_in_its_home_is_copied_in_parts_and_its_settings_make_no_code_of_its_data() {
     let survey = survey_after(
         r#"cd /home; wiki=$PWD/wiki
-        echo wiki:x:1234:1234::$wiki:/bin/sh | cat /etc/passwd - > /run/passwd; mount --bind /run/passwd /etc/passwd
+        add_user wiki $wiki
         mkdir -p $wiki /usr/local/bin; cd $wiki; mkdir -p .ssh .wiki .envs/a/bin files
         touch .ssh/id .bashrc .wiki/config.json .wiki/page .envs/a/bin/wiki files/a wiki.ini wiki.log users.db-wal
         printf 'SQLite format 3\0' > users.db; chown -R 1234 .
@@ -203,10 +203,7 @@ fn a_service_that_works_in_its_home_is_copied_in_parts_and_its_settings_make_no_
         chmod +x /usr/local/bin/systemctl"#,
     );
     let plan = plan_for(&survey, None, &[]);
-    let paths = |is_so: fn(&Fate) -> bool| {
-        let places = plan.places.iter().filter(|place| is_so(&place.fate));
-        BTreeSet::from_iter(places.filter_map(|place| Some(place.path.split_once("/wiki/")?.1)))
-    };
+    let paths = |is_so: fn(&Fate) -> bool| paths_after("/wiki/", &plan, is_so);
     assert!(plan.places.iter().all(|place| !place.path.ends_with("/wiki")), "{plan:?}");
     assert_eq!(paths(Fate::is_backed_up), [".wiki", "files", "users.db"].into());
     assert_eq!(paths(|fate| !fate.is_backed_up()), [".envs", "wiki.ini"].into());
@@ -236,6 +233,12 @@ fn a_setting_is_found_behind_a_link() {
 }
 
 /// `script` makes the server's files, in namespaces of its own.
+/// What follows `home` in the path of each place with such a fate.
+fn paths_after<'a>(home: &str, plan: &'a Plan, is_so: fn(&Fate) -> bool) -> BTreeSet<&'a str> {
+    let places = plan.places.iter().filter(|place| is_so(&place.fate));
+    places.filter_map(|place| Some(place.path.split_once(home)?.1)).collect()
+}
+
 fn survey_after(script: &str) -> Survey {
     let both = format!("{EMPTY_SERVER}\n{script}\nexec env -i sh -c \"$0\"");
     let ran = Command::new("unshare")

@@ -94,7 +94,7 @@ impl<'a> Watch<'a> {
                 let is_overdue = since.elapsed() >= self.patience;
                 if is_overdue && application::is_typing(self.live, self.patience * 2).await.unwrap_or(true) {
                     remark
-                        .set(&format!("{url} fails. stead waits, because somebody is typing on the server"));
+                        .set(&format!("{url} does not work. stead undoes nothing while somebody types in a terminal on the server"));
                     return Seen::Failing;
                 }
                 self.is_broken.set(is_overdue);

@@ -8,6 +8,10 @@ use crate::sites::{self, Site};
 use crate::world::World;
 use anyhow::ensure;
 
+/// The machine's own repository would be no part of the site.
+pub(super) const MOVE_REPOSITORY: &str =
+    "mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list";
+
 /// An empty server whose apt has what the sites need.
 const EMPTY: Image =
     Image::offering("empty", "docker.io docker-cli docker-compose nginx gunicorn sqlite3 certbot");
@@ -223,8 +227,8 @@ impl Case {
             )?;
         }
         self.site.install_on(laptop, &server, name)?;
-        // The machines' own repository, and the default page of nginx.
-        server.run("mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; rm -rf /var/www/html")?;
+        // The default page of nginx is no part of the site either.
+        server.run(&format!("{MOVE_REPOSITORY}; rm -rf /var/www/html"))?;
         Ok(server)
     }
 

@@ -16,9 +16,6 @@ const EMPTY: Image = Image::offering(
 );
 pub(crate) const IMAGES: &[Image] = &[laptop::IMAGE, EMPTY, SERVER];
 
-/// The machine's own repository would be no part of the site.
-const MOVE_REPOSITORY: &str =
-    "mv /srv/packages /var/cache/; sed -i s,/srv/,/var/cache/, /etc/apt/sources.list; apt-get update";
 const INSTALL: &str = "install_packages() { DEBIAN_FRONTEND=noninteractive apt-get --yes --no-install-recommends install \"$@\"; }";
 const BROWSE: &str = r#"browse() { curl -fsS -m 10 --cacert ca/trusted.pem -b cookies -c cookies "https://www.example.org/$@"; }"#;
 
@@ -48,7 +45,7 @@ pub(crate) fn play(world: &mut World, guide: &Guide) -> anyhow::Result<()> {
     world.add("tiny", &SERVER)?;
     for server in [&web1, &web2] {
         cases::trust_ca(&laptop, server)?;
-        server.run(MOVE_REPOSITORY)?;
+        server.run(&format!("{}; apt-get update", cases::MOVE_REPOSITORY))?;
     }
     listen_for_notifications(&laptop)?;
     laptop.shell.run("scp ca/www.pem ca/www.key web1:/etc/ssl/")?;
