@@ -159,6 +159,7 @@ uses() {
 
 # Usage: uses_files_in UNIT HOME. A home has keys, so it cannot be shared as a whole. Its directories are found like those of any home.
 uses_files_in() {
+    say works-in-home "$2"
     for line in $(find_paths "$2" -maxdepth 1 -type f \( ! -name '.*' -o -name '.env*' \) -regextype posix-extended \
         ! -regex '.*([.](log|pid|lock|out)|-(wal|shm|journal))' -print0); do
         decode "$line"

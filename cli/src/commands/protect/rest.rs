@@ -32,6 +32,11 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
         };
         plan.add(file, "", fate);
     }
+    for home in &survey.working_homes {
+        plan.notes.push(format!(
+            "A service works in {home}. New files directly in that directory will not be copied, and `stead status` will not name them. Give the service a directory of its own."
+        ));
+    }
     for (port, program) in &survey.strays {
         let why = "it was started in a login, so nothing would start it on the standby. Give it a unit";
         plan.leave(&format!("port {port}"), program, why);

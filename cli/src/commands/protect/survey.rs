@@ -66,6 +66,8 @@ pub(super) struct Survey {
     pub(super) uses: Vec<(String, String)>,
     /// Units, each with a hidden directory of a user that has its program, such as `~/.nvm`.
     pub(super) tools: Vec<(String, String)>,
+    /// The homes in which a unit works, and which are copied in parts.
+    pub(super) working_homes: BTreeSet<String>,
     /// By unit: one of the Unix sockets on which PHP listens.
     pub(super) sockets: BTreeMap<String, String>,
     /// Packages, each with a path of its settings.
@@ -270,6 +272,7 @@ impl Survey {
                 self.units.push(Unit { name, is_own: is_own == "1", started, command });
             }
             ["uses", unit, path] => self.uses.push((unit.into(), path.into())),
+            ["works-in-home", path] => _ = self.working_homes.insert(path.into()),
             ["socket", unit, path] => _ = self.sockets.insert(unit.into(), path.into()),
             ["settings", package, path] => self.settings.push((package.into(), path.into())),
             ["found", path] => self.found.push(path.into()),

@@ -205,6 +205,7 @@ fn a_service_that_works_in_its_home_is_copied_in_parts_and_its_settings_make_no_
     let plan = plan_for(&survey, None, &[]);
     let paths = |is_so: fn(&Fate) -> bool| paths_after("/wiki/", &plan, is_so);
     assert!(plan.places.iter().all(|place| !place.path.ends_with("/wiki")), "{plan:?}");
+    assert!(plan.notes.concat().contains("New files directly in that directory"), "{plan:?}");
     assert_eq!(paths(Fate::is_backed_up), [".wiki", "files", "users.db"].into());
     assert_eq!(paths(|fate| !fate.is_backed_up()), [".envs", "wiki.ini"].into());
 }
