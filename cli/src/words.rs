@@ -74,6 +74,11 @@ const fn is_invisible(c: char) -> bool {
 }
 
 /// This machine's wall clock, in milliseconds since 1970.
+/// [`terminal_safe`] for a text of several lines.
+pub(crate) fn lines_for_terminal(text: &str) -> String {
+    Vec::from_iter(text.lines().map(|line| terminal_safe(&line.replace('\t', " ")))).join("\n")
+}
+
 pub(crate) fn now_unix_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

@@ -10,6 +10,8 @@ const QUESTION: &[u8] = b"[y/N] ";
 
 /// How `stead protect` ends its question for a recipient.
 const WHOM_TO_NOTIFY: &[u8] = b"or nothing for nobody.\n";
+/// And that for a place outside the mesh.
+const WHERE_TO_BACK_UP: &[u8] = b"or nothing for nowhere.\n";
 /// The laptop's receiver of notifications.
 pub(crate) const WEBHOOK: &str = "http://10.90.1.2:8000/phone";
 
@@ -39,6 +41,8 @@ pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
             keyboard.write_all(b"y\n")?;
         } else if text.ends_with(WHOM_TO_NOTIFY) {
             writeln!(keyboard, "{WEBHOOK}")?;
+        } else if text.ends_with(WHERE_TO_BACK_UP) {
+            writeln!(keyboard)?;
         }
     }
     Ok(Screen { text: String::from_utf8_lossy(&text).into_owned(), exit_code: terminal.wait()?.code() })

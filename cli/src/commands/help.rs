@@ -20,10 +20,10 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Inspect", &["status", "watch", "why", "doctor", "away", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
     ("Configure", &["apply", "sync", "site", "notify", "firewall", "database", "files", "backup"]),
-    ("Move the site", &["move", "drill", "drain", "undrain"]),
+    ("Move the site", &["move", "rehearse", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "unprotect", "agent", "if-holder"]),
     ("Hostile servers", &["inspect", "accept", "isolate", "undo", "readmit", "abuse-report"]),
-    ("Lost servers", &["what-if", "recover"]),
+    ("Lost servers", &["what-if", "recover", "restore"]),
     ("Operators and monitoring", &["operator", "metrics"]),
 ];
 

@@ -34,6 +34,7 @@ mod protect;
 mod recover;
 mod remove;
 mod report;
+mod restore;
 mod role;
 mod services;
 pub(crate) mod shared;
@@ -117,10 +118,16 @@ enum Command {
     Role(role::RoleArgs),
     WhatIf(what_if::WhatIfArgs),
     Recover(recover::RecoverArgs),
+    Restore(restore::RestoreArgs),
+    #[cfg(target_os = "linux")]
+    ExportSite(protect::export::ExportArgs),
     Apply(apply::ApplyArgs),
     Sync(release::command::SyncArgs),
     #[cfg(target_os = "linux")]
     InstallRelease(release::install::InstallReleaseArgs),
+    Rehearse(release::rehearsals::RehearseArgs),
+    #[cfg(target_os = "linux")]
+    RunRehearsal(release::run_rehearsal::RunRehearsalArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
     #[command(subcommand)]
@@ -202,9 +209,17 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::WhatIf(args) => on_runtime(session()?, async |s| what_if::run(s, args).await),
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
+        Command::Restore(args) => restore::run(args, output),
+        #[cfg(target_os = "linux")]
+        Command::ExportSite(args) => protect::export::run(args),
         Command::Sync(args) => {
-            on_runtime(session()?, async |s| s.output.finish(&release::command::run(s, args).await?))
+            on_runtime(session()?, async |s| release::command::run_and_print(s, args).await)
         }
+        Command::Rehearse(_) => {
+            on_runtime(session()?, async |s| s.output.finish(&release::rehearsals::run(s).await?))
+        }
+        #[cfg(target_os = "linux")]
+        Command::RunRehearsal(args) => release::run_rehearsal::run(args),
         #[cfg(target_os = "linux")]
         Command::InstallRelease(args) => release::install::run(args),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),

@@ -29,7 +29,7 @@ impl Logins {
 /// Each account keeps its number if that is free.
 pub async fn copy(from: &Host, to: &Host, users: &[&str], logins: Logins) -> Result<(), RemoteError> {
     let accounts = from.run("read the accounts", printing(users, logins).text(), &[], DEADLINE).await?;
-    to.run("add the accounts", adding(logins).text(), accounts.as_bytes(), DEADLINE).await.map(drop)
+    add(to, &accounts, logins).await
 }
 
 /// With their homes and groups, and the further groups of all accounts. `from` must be trusted.
@@ -50,6 +50,20 @@ pub async fn copy_owners(from: &Host, to: &Host, directories: &[&str]) -> Result
 fn printing_and_giving_owners(directories: &[&str]) -> [Script; 2] {
     [("print_owners", directories), ("give_to_owners", NO_WORDS)]
         .map(|(function, words)| Script::new(SCRIPT, &[]).call(function, words))
+}
+
+/// With their groups, for [`add_people`].
+pub(super) async fn without_secrets(host: &Host, users: &[&str]) -> Result<String, RemoteError> {
+    let printing = Script::new(SCRIPT, &[]).call("print_accounts with-groups", users);
+    host.run("read the accounts", printing.text(), &[], DEADLINE).await
+}
+
+pub(super) async fn add_people(to: &Host, accounts: &str) -> Result<(), RemoteError> {
+    add(to, accounts, Logins::With).await
+}
+
+async fn add(to: &Host, accounts: &str, logins: Logins) -> Result<(), RemoteError> {
+    to.run("add the accounts", adding(logins).text(), accounts.as_bytes(), DEADLINE).await.map(drop)
 }
 
 pub(super) async fn of_services(host: &Host) -> Result<String, RemoteError> {

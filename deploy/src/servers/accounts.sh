@@ -1,6 +1,6 @@
 # Copies the accounts of people and of services from one server to another. The caller runs one of these functions.
 
-# Usage: print_accounts with-logins|without-logins USER…
+# Usage: print_accounts with-logins|with-groups|without-logins USER…
 # Prints an `account` line for each, and a `key` line for each line of his authorized_keys. The fields have colons between them.
 print_accounts() {
     logins=$1
@@ -10,9 +10,8 @@ print_accounts() {
 $(getent passwd -- "$user")
 END
         groups='' password='!'
-        if [ "$logins" = with-logins ]; then
-            groups=$(id --name --groups -- "$user") password=$(getent shadow -- "$user" | cut -d : -f 2)
-        fi
+        [ "$logins" = without-logins ] || groups=$(id --name --groups -- "$user")
+        [ "$logins" != with-logins ] || password=$(getent shadow -- "$user" | cut -d : -f 2)
         echo "account:$user:$uid:$(id --name --group -- "$user"):$home:$(stat -c %a -- "$home" 2> /dev/null):$shell:$groups:$password"
         if [ "$logins" = with-logins ]; then
             as_user "$user" cat "$home/.ssh/authorized_keys" 2> /dev/null | awk -v user="$user" '{ print "key:" user ":" $0 }'

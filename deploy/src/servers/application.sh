@@ -258,6 +258,10 @@ if root=$(docker info --format '{{.DockerRootDir}}' 2> /dev/null); then
         # Compose merges an `env_file` into the variables. Only a later version can tell its path.
         (cd "$directory" && docker compose --project-directory . "$@" --profile '*' config --no-env-resolution --format json) 2> /dev/null |
             sed -n 's,^ *"path": "\(/[^"]*\)".*,\1,p' | while read -r file; do [ ! -f "$file" ] || say file "$file"; done
+        # Compose reads these as root, like the files that it was given.
+        for file in $(label "$id" .config_files | tr , '\n'); do
+            ! grep -Eqs '^include *:|^ +extends *:' "$file" || say includes "$name"
+        done
         is_loaded=$(cd "$directory" 2> /dev/null && ! grep -qs '^COMPOSE_FILE' .env &&
             [ -z "$(find . -maxdepth 1 -name '*compose.override.y*ml' ! -exec grep -qxF "$MARK" {} \; -print)" ] && echo 1)
         say project "$name" "$directory" "${is_loaded:-0}" "$(printf '%s' "$config" | tr '\n\t' '  ')" "$@"
@@ -279,6 +283,13 @@ own_sockets() {
     done
 }
 
+# Whether no command of a unit has root's rights.
+lacks_root() {
+    shown=$(systemctl show -- "$1")
+    printf '%s\n' "$shown" | grep -Eq '^(User=.|DynamicUser=yes)' &&
+        ! printf '%s\n' "$shown" | grep -Eq '^User=(root|0)$|^PermissionsStartOnly=yes|^Exec[A-Za-z]*Ex=.*flags=[^;]*(privileged|setuid)'
+}
+
 # Sockets that start a service for each connection cannot become jobs.
 grep -ERils --include '*.socket' '^Accept *= *(yes|true|on|1)' /etc/systemd/system/sockets.target.wants | while read -r link; do
     [ ! -f "/etc/systemd/system/${link##*/}" ] || say other-unit "${link##*/}" systemd
@@ -292,6 +303,9 @@ END
     case $shell in */nologin | */false) is_person=0 ;; *) is_person=$((uid >= 1000 && uid < 60000)) ;; esac
     say account "$user" "$uid" "$is_person" "$home"
     if [ "${home%/*}" = /home ] && [ -d "$home" ]; then homes=$homes$newline$home; fi
+    if [ "$is_person" = 1 ] && { id --name --groups -- "$user" | grep -qw docker || sudo --list --other-user "$user" 2> /dev/null | grep -q 'NOPASSWD: *ALL'; }; then
+        say like-root "$user"
+    fi
     [ -e "/var/lib/systemd/linger/$user" ] || continue
     service_users=$service_users$newline$user
     for link in $(find_paths "$home/.config/systemd/user" -maxdepth 2 -path '*.wants/*' -type l -printf '%f\0'); do say other-unit "$link" "$user"; done
@@ -311,6 +325,7 @@ for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
     started=$(case $unit in *.timer) property Unit ;; *) echo "$unit" ;; esac)
     command=$(systemctl show --value --property ExecStart -- "$started" | sed -n 's/.*argv\[\]=\([^;]*\) ;.*/\1/p' | head -n 1)
     say unit "$unit" "$is_own" "$started" "$command"
+    ! lacks_root "$started" || say unprivileged "$unit" "$(systemctl show --value --property User -- "$started")"
     case $unit in
     postgresql@*.service | mariadb.service | mysql.service)
         cluster=${unit#*@}
@@ -349,6 +364,10 @@ for unit in $({ active service,timer; own_sockets; } | awk '!seen[$0]++'); do
         is_packaged "$path" || uses "$unit" "$path"
     done
 done
+
+# What the settings of servers that start as root name for reading as further settings, up to a wildcard.
+grep -ERhios '^[[:space:]]*(include(optional)?|load_module|loadmodule +[a-z_0-9]+|files|ssl_certificate(_key)?|sslcertificate[a-z]*file)[ =]+"?/[^ ;"]*' \
+    /etc/nginx /etc/apache2 /etc/php/ /etc/supervisor | sed -E 's,^[^/]*,,; s,/[^/]*[*?$].*,,; s,/+$,,' | sort -u | grep . | tag read-by-root
 
 # What packages of applications keep in /etc and /var/lib, and what else looks like a site.
 for package in $chosen; do

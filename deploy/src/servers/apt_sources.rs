@@ -12,10 +12,16 @@ const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A source can run anything as root, so `from` must be trusted. Both must have the same system.
 pub async fn copy(from: &Host, to: &Host, packages: &[&str]) -> Result<(), RemoteError> {
-    let functions = || Script::new(SCRIPT, &[("ROOT", "")]);
-    let printing = functions().call("print_sources", packages);
-    let files = from.run("read the sources of apt", printing.text(), &[], DEADLINE).await?;
-    let adding = functions().call("add_sources", NO_WORDS);
+    add(to, &read(from, packages).await?).await
+}
+
+pub(super) async fn read(from: &Host, packages: &[&str]) -> Result<String, RemoteError> {
+    let printing = Script::new(SCRIPT, &[("ROOT", "")]).call("print_sources", packages);
+    from.run("read the sources of apt", printing.text(), &[], DEADLINE).await
+}
+
+pub(super) async fn add(to: &Host, files: &str) -> Result<(), RemoteError> {
+    let adding = Script::new(SCRIPT, &[("ROOT", "")]).call("add_sources", NO_WORDS);
     to.run("add the sources of apt", adding.text(), files.as_bytes(), DEADLINE).await.map(drop)
 }
 

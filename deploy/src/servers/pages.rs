@@ -49,6 +49,11 @@ impl Visit<'_> {
         Ok(lines.lines().map(|status| status.parse().ok()).collect())
     }
 
+    /// Why a visitor would refuse the certificate, if he would.
+    pub async fn distrust(self, url: &str) -> Result<Option<String>, RemoteError> {
+        Ok(self.run("check a certificate", "distrust", &[url]).await?.lines().next().map(String::from))
+    }
+
     async fn run(self, step: &str, function: &str, words: &[impl AsRef<str>]) -> Result<String, RemoteError> {
         let (host, address) = match self {
             Self::Own(host) | Self::Rehearsal(host) => (host, Ipv4Addr::LOCALHOST.to_string()),

@@ -18,6 +18,12 @@ page() {
         --write-out '\n%{http_code} %{url_effective} %{content_type}' --url "$1" | tail -c 1048576
 }
 
+# Usage: distrust URL. Prints why curl would refuse its certificate, if it would.
+distrust() {
+    curl --disable --silent --show-error --head --globoff --noproxy '*' --max-time 10 --connect-to "::$ADDRESS:" --url "$1" 2>&1 > /dev/null |
+        sed -n 's/^curl: (60) //p'
+}
+
 # Usage: wrong_certificates NAME…. Prints each for which the server shows an expired certificate, or that of another name.
 wrong_certificates() {
     for name; do

@@ -5,18 +5,20 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use stead_proto::features::files::spec::FilesSpec;
+
 use super::script::{NO_WORDS, Script};
 use super::ssh::{Host, RemoteError, RunningScript};
 use super::{accounts, database_logins};
 
 const SANDBOX: &str = include_str!("sandbox.sh");
-const SENDING: &str = include_str!("sending.sh");
-const SITE: &str = include_str!("rehearsal.sh");
+pub(super) const SENDING: &str = include_str!("sending.sh");
+pub(super) const SITE: &str = include_str!("rehearsal.sh");
 /// Visitors will need it, so a provider's firewall lets it through.
 const PORT: &str = "443";
-const SHORT: Duration = Duration::from_secs(120);
+pub(super) const SHORT: Duration = Duration::from_secs(120);
 /// For apt, and for units and containers that wait for each other.
-const LONG: Duration = Duration::from_secs(1_800);
+pub(super) const LONG: Duration = Duration::from_secs(1_800);
 const COPIED_WITHIN: Duration = Duration::from_secs(12 * 3_600);
 
 /// A file or a directory.
@@ -25,6 +27,22 @@ pub struct Part {
     pub path: String,
     /// Patterns of tar.
     pub excluded: Vec<String>,
+}
+
+impl Part {
+    /// All that a copy of these files needs.
+    #[must_use]
+    pub fn of_files(spec: &FilesSpec) -> Vec<Self> {
+        let inner = spec.mirror().into_iter().flat_map(|mirror| &mirror.exclude);
+        let excluded = inner.map(|inner| format!("{}/{inner}", spec.path)).collect();
+        let log = spec.is_sqlite().then(|| Self::whole(format!("{}-wal", spec.path)));
+        [Self { path: spec.path.clone(), excluded }].into_iter().chain(log).collect()
+    }
+
+    #[must_use]
+    pub const fn whole(path: String) -> Self {
+        Self { path, excluded: Vec::new() }
+    }
 }
 
 /// What a site consists of.
@@ -45,6 +63,8 @@ pub struct Recipe {
     pub files: Vec<(String, String)>,
     /// Each as its words. They start the containers.
     pub commands: Vec<Vec<String>>,
+    /// Further properties of the sandbox's unit. None has a blank.
+    pub properties: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -68,7 +88,10 @@ impl<'a> Rehearsal<'a> {
         let hold = standby.keep(step, calling(SANDBOX, "hold", NO_WORDS).text(), LONG).await?;
         // Docker's layers cannot lie on an overlay.
         let plain = Vec::from_iter(recipe.docker_root.iter().flat_map(|root| [root, "/var/lib/containerd"]));
-        standby.run(step, calling(SANDBOX, "begin", &plain).text(), SANDBOX.as_bytes(), SHORT).await?;
+        let options =
+            String::from_iter(recipe.properties.iter().map(|property| format!("--property={property} ")));
+        let beginning = Script::new(SANDBOX, &[("OPTIONS", &options)]).call("begin", &plain);
+        standby.run(step, beginning.text(), SANDBOX.as_bytes(), SHORT).await?;
         Ok(Self { live, standby, recipe, route: None, _hold: hold })
     }
 
@@ -192,7 +215,7 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Gives what `command` prints on the live server to `receive KIND` on the standby.
-    async fn send(&self, step: &str, kind: &str, command: &[String]) -> Result<(), RemoteError> {
+    pub(super) async fn send(&self, step: &str, kind: &str, command: &[String]) -> Result<(), RemoteError> {
         let Some((address, keys)) = &self.route else {
             let (from, to) = (calling(SENDING, "", command), calling(SANDBOX, "receive", &[kind]));
             return self.live.pipe(step, from.text(), (self.standby, to.text()), COPIED_WITHIN).await;
@@ -211,7 +234,7 @@ impl<'a> Rehearsal<'a> {
         self.feed(step, &calling(SITE, function, words), "").await
     }
 
-    async fn feed(&self, step: &str, script: &Script, input: &str) -> Result<String, RemoteError> {
+    pub(super) async fn feed(&self, step: &str, script: &Script, input: &str) -> Result<String, RemoteError> {
         let step = format!("{step} in the rehearsal");
         self.standby.run(&step, inside(script).text(), input.as_bytes(), LONG).await
     }
@@ -222,11 +245,11 @@ pub(super) fn inside(script: &Script) -> Script {
     calling(SANDBOX, "inside", &["sh", "-c", script.text()])
 }
 
-fn calling(functions: &str, function: &str, words: &[impl AsRef<str>]) -> Script {
+pub(super) fn calling(functions: &str, function: &str, words: &[impl AsRef<str>]) -> Script {
     Script::new(functions, &[]).call(function, words)
 }
 
-fn packing(function: &str, parts: &[Part]) -> Vec<String> {
+pub(super) fn packing(function: &str, parts: &[Part]) -> Vec<String> {
     let word = |part: &Part| [std::slice::from_ref(&part.path), &part.excluded].concat().join("\n");
     [function.into()].into_iter().chain(parts.iter().map(word)).collect()
 }

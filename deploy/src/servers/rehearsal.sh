@@ -1,4 +1,4 @@
-# Runs the site in the sandbox of a rehearsal. The caller runs one of these functions, all but the first two in the sandbox.
+# Runs the site in the sandbox of a rehearsal. The caller runs one of these functions, all but the first four in the sandbox.
 
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 # The same as in a sync.
@@ -20,6 +20,17 @@ data_directory() {
         ;;
     *) realpath -m -- "$(my_print_defaults mysqld mariadbd 2> /dev/null | sed -n 's/^--datadir=//p' | tail -n 1 | grep . || echo /var/lib/mysql)" ;;
     esac
+}
+
+# Usage: print_enabled UNIT…
+print_enabled() {
+    for name; do [ "$(systemctl is-enabled -- "$name" 2> /dev/null)" != enabled ] || echo "$name"; done
+}
+
+# Usage: print_room PATH…. Prints their size, and what is free for a copy, in KiB.
+print_room() {
+    du --summarize --total --one-file-system -k -- /dev/null "$@" 2> /dev/null | tail -n 1 | cut -f 1
+    df -Pk /var/lib | awk 'END { print $4 }'
 }
 
 # Usage: install_packages PACKAGE…

@@ -48,10 +48,11 @@ keep() {
 }
 
 # Usage: begin DIRECTORY…. These functions are on standard input. Each directory is empty in the sandbox, and no overlay.
+# shellcheck disable=SC2086 # $OPTIONS has further words for systemd-run.
 begin() {
     set -eu
     { cat; printf '\n"$@"\n'; } > "$place/run"
-    systemd-run --quiet --collect --unit "$unit" --property Delegate=yes --property TasksMax=infinity --property OOMPolicy=continue \
+    systemd-run --quiet --collect --unit "$unit" $OPTIONS --property Delegate=yes --property TasksMax=infinity --property OOMPolicy=continue \
         --property RuntimeMaxSec=1d --property KillSignal=SIGKILL --property StandardError="file:$place/errors" \
         --property 'CapabilityBoundingSet=~CAP_SYS_TIME CAP_SYS_MODULE CAP_SYS_RAWIO' sh "$place/run" enter_namespaces "$@"
     until inside systemctl is-active --quiet basic.target 2> /dev/null; do

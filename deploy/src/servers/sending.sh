@@ -35,6 +35,12 @@ pack_code() {
     for part; do pack_path $part; done
 }
 
+# Usage: pack_without_mounts PART…. Docker mounts each container that runs below its own directory.
+pack_without_mounts() {
+    export TAR_OPTIONS=--one-file-system
+    pack_code "$@"
+}
+
 # Usage: pack_data PART…
 pack_data() {
     # shellcheck disable=SC2086 # Each line is a word.

@@ -36,16 +36,15 @@ pub struct Ssh {
     sockets: tempfile::TempDir,
 }
 
-/// A connected server.
+/// A connected server, or this machine.
 #[derive(Debug)]
 pub struct Host {
-    ssh: Arc<Ssh>,
     /// The destination argument for ssh.
     destination: String,
     /// Whether commands run through sudo.
     sudo: bool,
-    /// The connection that all commands share.
-    connection: Child,
+    /// With the connection that all commands share. `None` for this machine.
+    ssh: Option<(Arc<Ssh>, Child)>,
 }
 
 /// A step that failed.
@@ -133,7 +132,11 @@ impl Host {
             let checked =
                 check.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().await;
             if checked.is_ok_and(|status| status.success()) {
-                return Ok(Self { ssh, destination: destination.into(), sudo: false, connection });
+                return Ok(Self {
+                    destination: destination.into(),
+                    sudo: false,
+                    ssh: Some((ssh, connection)),
+                });
             }
             if let Ok(Some(_)) = connection.try_wait() {
                 let mut complaint = String::new();
@@ -145,6 +148,12 @@ impl Host {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// This machine, which errors call `name`.
+    #[must_use]
+    pub fn local(name: &str) -> Self {
+        Self { destination: name.into(), sudo: false, ssh: None }
     }
 
     #[must_use]
@@ -159,7 +168,7 @@ impl Host {
 
     #[must_use]
     pub fn is_connected(&mut self) -> bool {
-        matches!(self.connection.try_wait(), Ok(None))
+        self.ssh.as_mut().is_none_or(|(_, connection)| matches!(connection.try_wait(), Ok(None)))
     }
 
     /// Runs a POSIX shell script with `input` on stdin and returns its stdout. `step` completes "could not
@@ -249,7 +258,11 @@ impl Host {
     /// The ssh command that runs `script`, through sudo if needed.
     fn script(&self, script: &str) -> Command {
         let command = format!("{}sh -c {}", if self.sudo { "sudo -n " } else { "" }, quoted(script));
-        let mut call = self.ssh.call(&["-T", "--", &self.destination, &command]);
+        let mut call = Command::new("sh");
+        call.args(["-c", script]).kill_on_drop(true);
+        if let Some((ssh, _)) = &self.ssh {
+            call = ssh.call(&["-T", "--", &self.destination, &command]);
+        }
         call.stdin(Stdio::piped()).stdout(Stdio::piped());
         call
     }

@@ -81,6 +81,8 @@ log_events! {
     ROLLOUT_FAILED = "rollout-failed": "new configuration files failed on this server, which returns to the earlier ones",
     RELEASE_INSTALLED = "release-installed": "this server has installed the release that a sync brought, and it works",
     SYNC_FAILED = "sync-failed": "this server could not store, fetch or run a release, or cannot put the earlier one back",
+    REHEARSAL_PASSED = "rehearsal-passed": "a throwaway copy of the site has shown the holder's pages on this standby",
+    REHEARSAL_FAILED = "rehearsal-failed": "a throwaway copy of the site does not work on this standby",
     MACHINE_CREATED = "machine-created": "this server had a provider create the machine that replaces another server",
     REBUILD_DELAYED = "rebuild-delayed": "this server cannot create a machine, or cannot get its secrets; it tries again",
 }

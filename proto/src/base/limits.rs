@@ -291,6 +291,10 @@ pub const FREE_INODES_MIN: u64 = 10_000;
 pub const RESTART_MS_MAX: u32 = 30_000;
 /// Entries in each list of `[release]`.
 pub const RELEASE_NAMES_MAX: usize = 64;
+/// The approved release and those before it. Each may take the room of all its images.
+pub const RELEASES_KEPT_MAX: usize = 4;
+/// More deployments in a day are an application that writes among its code. Each restarts the standby's units, and is rehearsed.
+pub const FOLLOWS_PER_DAY_MAX: u16 = 48;
 /// Files, directories and links in a release. A comparison has two listings in memory.
 pub const RELEASE_FILES_MAX: usize = 200_000;
 pub const RELEASE_PATH_BYTES_MAX: usize = 1_024;

@@ -133,7 +133,8 @@ impl Shell {
 }
 
 /// A shell also runs a text without `#!`.
-fn is_shell_script(text: &str) -> bool {
+#[must_use]
+pub fn is_shell_script(text: &str) -> bool {
     let first = text.lines().next().unwrap_or_default();
     if first.starts_with("#!") {
         first.split_whitespace().any(|word| word.ends_with("sh"))

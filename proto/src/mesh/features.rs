@@ -30,7 +30,7 @@ use crate::features::pages::observed::OwnPages;
 use crate::features::placement::observed::OwnPlacement;
 use crate::features::rebuild::RebuildSeen;
 use crate::features::release::observed::OwnRelease;
-use crate::features::release::{Comparison, Progress, ReleaseSeen};
+use crate::features::release::{Comparison, OwnSeen, Progress, RehearsalSeen, ReleaseSeen};
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::report::upkeep::UpkeepSeen;
@@ -81,6 +81,10 @@ pub enum Observation {
     Pings(BTreeMap<Name, Option<String>>),
     /// This server's part in a rebuild, if it has one.
     Rebuild(Option<RebuildSeen>),
+    /// Whether this server's release has changed since its last sync.
+    OwnRelease(Box<OwnSeen>),
+    /// `None` if the site has no rehearsals.
+    Rehearsal(Option<Box<RehearsalSeen>>),
     /// This server's release beside that of the reference; `None` if it has none.
     Release(Option<Box<Comparison>>),
     /// Whether the successor has the last changes of a database or directory, for the handover that began then.
@@ -221,6 +225,14 @@ impl Mesh {
             }
             Observation::Release(comparison) => {
                 features.release.take_comparison(now, comparison.map(|comparison| *comparison));
+                Reaction::NONE
+            }
+            Observation::OwnRelease(own) => {
+                features.release.take_own(*own);
+                Reaction::NONE
+            }
+            Observation::Rehearsal(seen) => {
+                features.release.take_rehearsal(seen.map(|seen| *seen));
                 Reaction::NONE
             }
             Observation::Sync { index, progress } => {

@@ -229,6 +229,8 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
             pages::planner::standby_ending(state, inventory, *node, endpoint)
         }
         IncidentKind::Release(node) => release::planner::ending(state, inventory, *node),
+        IncidentKind::OlderRelease(node) => release::planner::older_ending(state, inventory, *node),
+        IncidentKind::Rehearsal(node) => release::planner::rehearsal_ending(state, inventory, *node),
         IncidentKind::Backup(name) => backup::planner::ending(state, inventory, name),
         IncidentKind::Files(name) => files::planner::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarding::planner::ending(state, inventory, *node),

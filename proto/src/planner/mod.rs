@@ -68,7 +68,7 @@ fn after_takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     commands.extend(absence::planner::plan(state, inventory, unix_ms));
     commands.extend(rebuild::planner::plan(state, inventory, unix_ms));
     commands.extend(configuration::planner::plan(state, inventory));
-    commands.extend(release::planner::plan(state, inventory));
+    commands.extend(release::planner::plan(state, inventory, unix_ms));
     commands.extend(incidents::plan(state, inventory, unix_ms));
     commands.extend(integrity::planner::plan(state, inventory));
     commands

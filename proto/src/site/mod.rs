@@ -33,6 +33,7 @@ use crate::dns::Dns;
 use crate::features;
 use crate::features::absence::accounting::Accounting;
 use crate::features::abuse::spec::AbuseSpec;
+use crate::features::backup::offsite::OffsiteSpec;
 use crate::features::backup::spec::BackupSpec;
 use crate::features::certificates::spec::CertificateSpec;
 use crate::features::configuration::spec::ConfigurationSpec;
@@ -114,6 +115,8 @@ pub struct Site {
     pub placement: BTreeMap<Name, Placement>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub accounting: Option<Accounting>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub offsite: Option<Box<OffsiteSpec>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -212,6 +215,7 @@ impl Site {
         features::database::spec::check(self, &mut report_error);
         features::files::spec::check(self, version, &mut report_error);
         features::backup::spec::check(self, version, &mut report_error);
+        self.offsite.iter().for_each(|spec| spec.check(self, &mut report_error));
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
         self.integrity.check(&mut report_error);
         self.watch.check(&mut report_error);

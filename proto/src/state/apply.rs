@@ -67,6 +67,7 @@ impl State {
             Command::Rollout { name, reports } => self.advance_rollout(name, &reports),
             Command::Sync { reports } => self.advance_sync(index, &reports),
             Command::Quarantine { certificate, unix_ms } => self.quarantine(index, certificate, unix_ms),
+            Command::Follow { report, unix_ms } => self.grant_wish(index, &report, unix_ms),
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),

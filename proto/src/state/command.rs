@@ -157,6 +157,8 @@ pub enum Command {
     },
     /// Puts a demoted node into quarantine.
     Quarantine { certificate: Certificate, unix_ms: u64 },
+    /// Begins the sync that a server's report asks for.
+    Follow { report: Signed<Report>, unix_ms: u64 },
 }
 
 /// Why a plan may replace its parent.

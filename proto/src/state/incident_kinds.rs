@@ -252,4 +252,16 @@ incident_kinds! {
         meaning: "a server's own report showed a flood or a change of its system files, so it is [trusted with nothing](security.md#quarantine)",
         remedy: "`stead inspect web2`. If it was you: `stead accept web2`. If not: `stead isolate web2 --reason 'break-in'`, then `stead undo web2 --since 1d`",
     }
+    OlderRelease(node: NodeId) = "older-release" {
+        title: "{node} serves an older release",
+        urgency: Urgent, lines: First, ends: WithNode,
+        meaning: "a server has taken over before the [newest release](releases.md#which-server-is-newer) reached it",
+        remedy: "test a write. Bring the other server back. Unless the site then returns by itself, run `stead sync --from` with its name",
+    }
+    Rehearsal(node: NodeId) = "rehearsal" {
+        title: "{node} has failed its rehearsal",
+        urgency: Normal, lines: First, ends: WithNode,
+        meaning: "the site does not work in the [rehearsal](releases.md#rehearsals) of a standby, so it would not after a takeover either",
+        remedy: "`journalctl -u stead-rehearse` there has the application's errors. Repair the standby, and run `stead rehearse`",
+    }
 }

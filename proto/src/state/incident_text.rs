@@ -337,6 +337,10 @@ sentences! {
 
         // Endpoints.
         MoveCalledOff { to: String, why: String } = "the move to {to} was called off: {why}";
+
+        // Releases that follow.
+        OlderReleaseEnded { node: String } = "{node} no longer serves an older release";
+        RehearsalPassed { node: String } = "{node} has passed a rehearsal";
     }
 }
 

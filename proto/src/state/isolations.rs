@@ -123,6 +123,7 @@ impl State {
         self.isolations.insert(node, Isolation { index, unix_ms, by: Authority::Peers(certificate) });
         self.quarantines.remove(&node);
         self.discard_recent_deliveries(node, unix_ms);
+        self.distrust_releases_of(index, node, unix_ms);
         Ok(Outcome::Done)
     }
 
@@ -149,6 +150,7 @@ impl State {
         self.isolations.insert(node, Isolation { index, unix_ms, by });
         self.quarantines.remove(&node);
         self.discard_recent_deliveries(node, unix_ms);
+        self.distrust_releases_of(index, node, unix_ms);
         Ok(Outcome::Done)
     }
 

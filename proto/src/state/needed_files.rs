@@ -29,6 +29,10 @@ impl Site {
             files.insert(&backup.password_file);
             files.extend(backup.credentials_file.as_deref());
         }
+        for offsite in self.offsite.iter().filter(|offsite| offsite.by == *server) {
+            files.insert(&offsite.password_file);
+            files.extend(offsite.credentials_file.as_deref());
+        }
         files
     }
 }

@@ -3,6 +3,7 @@
 //! **Invariant.** An order cannot be replayed: its serial number must exceed all earlier ones of the same
 //! key, and the signature covers mesh, serial number, base version and action together.
 
+use crate::codec::versions::is_default;
 use crate::features::files::brake::FilesOrder;
 use crate::features::firewall::FirewallTrial;
 use crate::features::integrity::baseline::Update;
@@ -105,11 +106,21 @@ pub enum Act {
     /// Decide about a held change of a directory or SQLite database, or restore an earlier state.
     Files { name: Name, order: FilesOrder },
     /// Bring the release of one server to the others, if it still has this fingerprint.
-    Sync { from: NodeId, fingerprint: Digest },
+    Sync {
+        from: NodeId,
+        fingerprint: Digest,
+        /// The servers whose differences the admin has seen; empty for all.
+        #[serde(default, skip_serializing_if = "is_default")]
+        on: BTreeSet<NodeId>,
+    },
     /// Trust a server in quarantine again.
     EndQuarantine(NodeId),
     /// Move an endpoint to a node, even if the holder's last changes do not arrive there.
     ForceMove { endpoint: Name, to: NodeId },
+    /// Give the kept release with this log index to these servers, or to all if none is named.
+    SyncKept { release: u64, on: BTreeSet<NodeId> },
+    /// Have each standby rehearse now.
+    Rehearse,
 }
 
 /// The steps of a drill.
@@ -136,6 +147,7 @@ impl Act {
             | Self::Isolate { .. }
             | Self::Drill { .. }
             | Self::RunBackup { .. }
+            | Self::Rehearse
             | Self::TryNotices => OperatorRole::Caretaker,
             Self::Apply { .. }
             | Self::Rollback { .. }
@@ -156,6 +168,7 @@ impl Act {
             | Self::Away(_)
             | Self::Files { .. }
             | Self::Sync { .. }
+            | Self::SyncKept { .. }
             | Self::EndQuarantine(_)
             | Self::Remove(_) => OperatorRole::Admin,
         }
@@ -193,7 +206,8 @@ impl Act {
             Self::Files { order: FilesOrder::Reject, .. } => "files-reject",
             Self::Files { order: FilesOrder::Restore(_), .. } => "files-restore",
             Self::Files { order: FilesOrder::Undo(_), .. } => "undo",
-            Self::Sync { .. } => "sync",
+            Self::Sync { .. } | Self::SyncKept { .. } => "sync",
+            Self::Rehearse => "rehearse",
             Self::EndQuarantine(_) => "end-quarantine",
         }
     }

@@ -103,7 +103,9 @@ impl State {
                 self.request_backup(backup, BackupRequest { index, prove })?
             }
             Act::Files { name, order } => self.request_files(name, FilesRequest { index, unix_ms, order })?,
-            Act::Sync { from, fingerprint } => self.begin_sync(index, from, fingerprint)?,
+            Act::Sync { from, fingerprint, on } => self.begin_sync(index, from, fingerprint, on, unix_ms)?,
+            Act::SyncKept { release, on } => self.go_back(index, release, on, unix_ms)?,
+            Act::Rehearse => self.request_rehearsal(index)?,
             Act::EndQuarantine(node) => self.end_quarantine(index, node, &operator, unix_ms)?,
             Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
             Act::AcceptFiles { node, updates } => {
@@ -167,7 +169,7 @@ impl State {
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.forced_moves.retain(|name, _| site.endpoints.contains_key(name));
         self.files.retain(|name, _| site.files.contains_key(name));
-        self.backups.retain(|name, _| site.backups.contains_key(name));
+        self.backups.retain(|name, _| site.servers_of_backup(name).is_some());
         // A version that failed gets another try if it is applied again after a different one.
         self.rollouts.retain(|name, _| site.configuration.contains_key(name));
         for (name, rollout) in &mut self.rollouts {

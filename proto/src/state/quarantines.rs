@@ -77,6 +77,7 @@ impl State {
         }
         self.quarantines.insert(node, Quarantine { unix_ms, certificate });
         self.discard_recent_deliveries(node, unix_ms);
+        self.distrust_releases_of(index, node, unix_ms);
         Ok(Outcome::Done)
     }
 

@@ -251,6 +251,10 @@ sentences! {
         // Quarantines.
         QuarantineUnjustified { node: String } = "nothing justifies a quarantine of {node}";
         NotQuarantined { node: String } = "{node} is not in quarantine";
+
+        // Kept releases, and rehearsals.
+        NoSuchRelease { release: u64 } = "release {release} is no longer kept: `stead sync --list` shows those that are";
+        NoRehearsal = "the site has no `rehearse = true` under [release]";
     }
 }
 

@@ -1,7 +1,11 @@
 //! Samples of backups: their settings, requests and reports.
 
+use stead_proto::features::backup::offsite::OffsiteSpec;
 use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
-use stead_proto::features::backup::{BackupRequest, BackupSeen, BackupStep, Fetch, Ledger, Snapshot};
+use stead_proto::features::backup::{
+    BackupRequest, BackupSeen, BackupStep, Fetch, Ledger, OtherProof, Snapshot,
+};
+use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
@@ -26,10 +30,31 @@ pub(crate) fn seen() -> BackupSeen {
         problem: Some("is late".into()),
         is_lasting: true,
         restorable_unix_ms: None,
+        proven_of: [].into(),
     }
 }
 
+fn offsite(samples: &mut Samples) {
+    let spec = OffsiteSpec {
+        location: "/l".into(),
+        by: name("w"),
+        password_file: "/p".into(),
+        credentials_file: Some("/c".into()),
+    };
+    let proof = OtherProof { node: NodeId(300), unix_ms: UNIX_MS, failure: Some("f".into()) };
+    samples.add("backup::OffsiteSpec", spec.clone(), LIMIT);
+    samples.add("site::Site::offsite", Site { offsite: Some(spec.into()), ..Site::default() }, LIMIT);
+    samples.add("backup::OtherProof", proof.clone(), LIMIT);
+    samples.add("backup::Ledger::others", Ledger { others: vec![proof], ..Ledger::default() }, LIMIT);
+    samples.add(
+        "backup::BackupSeen::proven_of",
+        BackupSeen { proven_of: [(NodeId(300), UNIX_MS)].into(), ..seen() },
+        LIMIT,
+    );
+}
+
 pub(crate) fn add(samples: &mut Samples) {
+    offsite(samples);
     let keep = Keep { within_ms: 1_209_600_000, daily: 60, monthly: 12 };
     let proof = Proof {
         on: vec![name("a")],

@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 92] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 94] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -117,10 +117,12 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 92] {
         NoRelease { node: text() };
         QuarantineUnjustified { node: text() };
         NotQuarantined { node: text() };
+        NoSuchRelease { release: 70_000 };
+        NoRehearsal;
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 150] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 152] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -272,6 +274,8 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 150] {
         QuarantineEnded { by: name("me"), node: text() };
         DatabaseSalvaged { from: text(), to: text() };
         MoveCalledOff { to: text(), why: text() };
+        OlderReleaseEnded { node: text() };
+        RehearsalPassed { node: text() };
     )
 }
 

@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 28] {
+fn acts() -> [(&'static str, Act); 30] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -42,9 +42,11 @@ fn acts() -> [(&'static str, Act); 28] {
         AnnounceChanges { node: NodeId(300), until_unix_ms: UNIX_MS };
         Away(Some(UNIX_MS));
         Files { name: name("up"), order: stead_proto::features::files::brake::FilesOrder::Reject };
-        Sync { from: NodeId(300), fingerprint: [7; 32] };
+        Sync { from: NodeId(300), fingerprint: [7; 32], on: [].into() };
         EndQuarantine(NodeId(300));
         ForceMove { endpoint: name("www"), to: NodeId(300) };
+        SyncKept { release: 70_000, on: [NodeId(300)].into() };
+        Rehearse;
     )
 }
 
@@ -85,7 +87,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 41] {
+fn matters() -> [(&'static str, IncidentKind); 43] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -128,6 +130,8 @@ fn matters() -> [(&'static str, IncidentKind); 41] {
         Standby(NodeId(300), name("www"));
         Release(NodeId(300));
         Quarantined(NodeId(300));
+        OlderRelease(NodeId(300));
+        Rehearsal(NodeId(300));
     )
 }
 
@@ -147,7 +151,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 21] {
+fn commands() -> [(&'static str, Command); 22] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -189,6 +193,7 @@ fn commands() -> [(&'static str, Command); 21] {
         Rollout { name: name("web"), reports: Vec::new() };
         Sync { reports: Vec::new() };
         Quarantine { certificate: tribunal::certificate(), unix_ms: UNIX_MS };
+        Follow { report: reports::signed().remove(0), unix_ms: UNIX_MS };
     )
 }
 

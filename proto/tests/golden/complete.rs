@@ -27,6 +27,9 @@ const SAMPLED_AS: &[(&str, &str)] = &[
     ("ThrottleState", "Posture"),
 ];
 
+/// Only JSON has these. `stead restore` tests them with a set that an earlier release has written.
+const STORED_AS_JSON: [&str; 2] = ["offsite::Set", "offsite::SetPart"];
+
 #[test]
 fn every_serialised_type_has_a_sample() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -38,7 +41,8 @@ fn every_serialised_type_has_a_sample() {
         let is_namesake = |other: &&String| other.rsplit("::").next() == path.rsplit("::").next();
         sampled.iter().filter(is_namesake).count() >= types.iter().filter(is_namesake).count()
     };
-    let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path)).collect();
+    let is_json = |path: &str| STORED_AS_JSON.iter().any(|name| path.ends_with(name));
+    let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path) && !is_json(path)).collect();
     assert_eq!(missing, Vec::<&String>::new(), "add samples of these to tests/golden");
 }
 

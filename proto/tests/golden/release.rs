@@ -3,12 +3,14 @@
 use stead_proto::features::release::listing::{
     Blob, Content, Details, Difference, DifferenceKind, Entry, Fidelity, Image, Listing, Unit,
 };
-use stead_proto::features::release::spec::ReleaseSpec;
+use stead_proto::features::release::spec::{Follow, ReleaseSpec};
 use stead_proto::features::release::{
-    Comparison, Ending, Progress, ReleaseSeen, Releases, Stored, SyncRecord,
+    Basis, Change, Comparison, Ending, Had, Kept, Origin, OwnSeen, Progress, RehearsalSeen, Rehearsed,
+    ReleaseSeen, Releases, Stored, SyncRecord, Wish,
 };
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
+use stead_proto::order::Act;
 use stead_proto::report::upkeep::UpkeepSeen;
 use stead_proto::site::{Reload, Site};
 use stead_proto::state::State;
@@ -20,6 +22,7 @@ const BLOB: Blob = Blob { digest: [7; 32], bytes: 70_000 };
 
 pub(crate) fn add(samples: &mut Samples) {
     listing(samples);
+    following(samples);
     let spec = ReleaseSpec {
         paths: ["/a".into()].into(),
         ignore: ["b".into()].into(),
@@ -27,21 +30,18 @@ pub(crate) fn add(samples: &mut Samples) {
         units: ["d".into()].into(),
         images: ["e".into()].into(),
         reload: Some(Reload::Unit("f".into())),
+        ..ReleaseSpec::default()
     };
-    let stored = Stored { index: 70_000, fingerprint: [8; 32], listing: BLOB };
+    let stored = Stored { index: 70_000, fingerprint: [8; 32], listing: BLOB, basis: None };
     let endings = [(NodeId(300), Ending::Stored(BLOB))].into();
-    let sync = SyncRecord {
-        index: 70_000,
-        from: NodeId(300),
-        fingerprint: [8; 32],
-        turn: Some(NodeId(301)),
-        endings,
-    };
-    let releases = Releases { approved: Some(stored), sync: Some(sync.clone()) };
+    let sync =
+        SyncRecord { turn: Some(NodeId(301)), endings, ..SyncRecord::new(70_000, NodeId(300), [8; 32]) };
+    let releases = Releases { approved: Some(stored), sync: Some(sync.clone()), ..Releases::default() };
     let seen = ReleaseSeen {
         comparison: Some(comparison()),
         wrong_ms: 70_000,
         sync: Some((70_000, Progress::Testing)),
+        ..ReleaseSeen::default()
     };
     let progress =
         every!(Progress: Storing; Fetching(50); Installing; Testing; Undoing; Ended(Ending::Same););
@@ -120,4 +120,54 @@ fn listing(samples: &mut Samples) {
     samples.add("release::Difference", comparison().differences.remove(0), LIMIT);
     // Servers of two releases must agree on it.
     samples.add("release::Listing with its fingerprint", (listing.fingerprint(), listing), LIMIT);
+}
+
+fn following(samples: &mut Samples) {
+    let follow =
+        Follow { paths: ["/a".into()].into(), images: ["b".into()].into(), except: ["/a/c".into()].into() };
+    let basis = Basis { fingerprint: [9; 32], listing: BLOB };
+    let release = Stored { index: 70_000, fingerprint: [8; 32], listing: BLOB, basis: Some(basis) };
+    let (kept, had) =
+        (Kept { release, from: NodeId(300), unix_ms: 70_001 }, Had { index: 70_000, fingerprint: [8; 32] });
+    let (origin, on) = (Origin::Followed(basis), [NodeId(301)].into());
+    let sync = SyncRecord {
+        origin,
+        on,
+        unix_ms: 70_001,
+        failures: 2,
+        ..SyncRecord::new(70_000, NodeId(300), [8; 32])
+    };
+    let releases = Releases {
+        kept: vec![kept],
+        had: [(NodeId(300), had)].into(),
+        followed: (20_000, 3),
+        rehearse: 251,
+        ..Releases::default()
+    };
+    let change = Change { since_unix_ms: 70_001, was_holder: true, waits: Some("why".into()) };
+    let wish = Wish { after: 70_000, fingerprint: [8; 32] };
+    let own = OwnSeen { change: Some(change.clone()), wish: Some(wish), lacks_copy: true };
+    let last = Rehearsed { fingerprint: [8; 32], unix_ms: 70_001, failure: Some("why".into()), failures: 2 };
+    let rehearsal = RehearsalSeen { is_running: true, answered: 251, last: Some(last.clone()) };
+    let seen = ReleaseSeen { own: own.clone(), rehearsal: Some(rehearsal.clone()), ..ReleaseSeen::default() };
+    let spec = ReleaseSpec { follow: Some(follow.clone()), rehearses: true, ..ReleaseSpec::default() };
+    samples.add("release::Follow", follow, LIMIT);
+    samples.add("release::ReleaseSpec::follow", spec, LIMIT);
+    samples.add("release::Basis", basis, LIMIT);
+    samples.add("release::Kept", kept, LIMIT);
+    samples.add("release::Had", had, LIMIT);
+    samples.add_all("release::Origin", every!(Origin: Signed; Followed(basis); Kept(release);), LIMIT);
+    samples.add("release::SyncRecord::origin", sync, LIMIT);
+    samples.add("release::Releases::kept", releases, LIMIT);
+    samples.add("release::Change", change, LIMIT);
+    samples.add("release::Wish", wish, LIMIT);
+    samples.add("release::OwnSeen", own, LIMIT);
+    samples.add("release::Rehearsed", last, LIMIT);
+    samples.add("release::RehearsalSeen", rehearsal, LIMIT);
+    samples.add("release::ReleaseSeen::own", seen, LIMIT);
+    samples.add(
+        "order::Act::Sync::on",
+        Act::Sync { from: NodeId(300), fingerprint: [7; 32], on: [NodeId(301)].into() },
+        LIMIT,
+    );
 }

@@ -178,6 +178,7 @@ pub(crate) fn site() -> Site {
         heartbeats: Default::default(),
         release: None,
         accounting: None,
+        offsite: None,
     }
 }
 

@@ -18,6 +18,7 @@ mod external_checks;
 mod faults;
 mod fences;
 mod files;
+mod following;
 mod forged;
 mod forwarding;
 mod full_disks;

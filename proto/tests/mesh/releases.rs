@@ -13,7 +13,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Observation;
 use stead_proto::order::Act;
 
-const LISTING: Blob = Blob { digest: [7; 32], bytes: 7 };
+pub(crate) const LISTING: Blob = Blob { digest: [7; 32], bytes: 7 };
 const JOB: &str = "/etc/cron.d/shop";
 
 fn with_release() -> (World, NodeId) {
@@ -29,7 +29,7 @@ pub(crate) fn add_release(world: &mut World) {
 
 /// Orders a sync, and lets the source store its release.
 pub(crate) fn begin(world: &mut World, from: NodeId, fingerprint: u8) {
-    world.order(Act::Sync { from, fingerprint: [fingerprint; 32] });
+    world.order(Act::Sync { from, fingerprint: [fingerprint; 32], on: [].into() });
     world.run_ms(1_000);
     assert_eq!(end_turn(world, Ending::Stored(LISTING)), from);
 }
@@ -47,7 +47,7 @@ pub(crate) fn tell(world: &mut World, node: NodeId, progress: Progress) {
 }
 
 /// Fails if a second server has something to do.
-fn turn(world: &World) -> Option<NodeId> {
+pub(crate) fn turn(world: &World) -> Option<NodeId> {
     let state = state(world);
     let at_work =
         Vec::from_iter(state.members.keys().copied().filter(|node| state.release_duty(*node).is_some()));
@@ -55,7 +55,7 @@ fn turn(world: &World) -> Option<NodeId> {
     at_work.first().copied()
 }
 
-fn approved(world: &World) -> Option<u8> {
+pub(crate) fn approved(world: &World) -> Option<u8> {
     state(world).releases.approved.map(|release| release.fingerprint[0])
 }
 
@@ -68,7 +68,7 @@ fn compare(world: &mut World, node: NodeId, other: NodeId, count: u32) {
     );
 }
 
-fn standbys(world: &World) -> Vec<NodeId> {
+pub(crate) fn standbys(world: &World) -> Vec<NodeId> {
     state(world).plans[&www()].seats.iter().skip(1).map(|seat| seat.node).collect()
 }
 
@@ -134,7 +134,7 @@ fn only_the_servers_that_took_part_in_the_approving_sync_count_as_storing_its_re
 
     begin(&mut world, holder, 2);
     end_turn(&mut world, Ending::Failed("502".into()));
-    assert_eq!((approved(&world), without(&world).len()), (Some(1), 3), "the record of who has it is gone");
+    assert_eq!((approved(&world), without(&world).len()), (Some(1), 0));
 }
 
 #[test]

@@ -323,6 +323,39 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::life::play(world, &protect::life::OF_SHARED_PROXY),
     ),
     on_trixie(
+        "life-deployments",
+        "Thirty migrations without `stead sync`, and a power cut after each Yes of `stead away`",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::life::deployments::play,
+    ),
+    on_trixie(
+        "standby-stopped",
+        "The rehearsal finds the twelve faults of `standby` while the application is stopped there",
+        cases::BLOG_IMAGES,
+        protect::stopped_standby::play,
+    ),
+    on_trixie(
+        "hostile-protected",
+        "A web shell and root on a protected site get no root on the standby, and no backup",
+        cases::SHOP_AND_CLOUD_IMAGES,
+        protect::hostile::play,
+    ),
+    on_trixie(
+        "restore-shop",
+        "All servers are lost, and `stead restore` brings Django and PostgreSQL back from S3",
+        cases::SHOP_AND_CLOUD_IMAGES,
+        |world| protect::restored::play(world, &cases::SHOP_BEHIND_NGINX),
+    ),
+    on_trixie("restore-blog", "The same for Debian's WordPress", cases::BLOG_AND_CLOUD_IMAGES, |world| {
+        protect::restored::play(world, &cases::BLOG)
+    }),
+    on_trixie(
+        "restore-compose",
+        "The same for WordPress in Compose",
+        cases::COMPOSE_BLOG_AND_CLOUD_IMAGES,
+        |world| protect::restored::play(world, &cases::COMPOSE_BLOG),
+    ),
+    on_trixie(
         "story",
         "A power cut, a reboot of all servers, a sync and a drill send at most six notifications",
         cases::SHOP_IMAGES,

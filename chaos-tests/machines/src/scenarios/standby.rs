@@ -24,7 +24,7 @@ units = ['nginx', 'php8.4-fpm']
 ";
 
 /// Certificates that a standby could have by mistake.
-const CERTIFICATES: &str = "cd ca
+pub(super) const CERTIFICATES: &str = "cd ca
     key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org -addext basicConstraints=CA:FALSE)
     www=(-addext subjectAltName=DNS:www.example.org)
     openssl req -x509 \"${key[@]}\" \"${www[@]}\" -days 90 -keyout own.key -out own.pem
@@ -33,22 +33,22 @@ const CERTIFICATES: &str = "cd ca
     scp own.* old.* ca.* web2:/etc/ssl/";
 
 /// Begins each script on web2.
-const FUNCTIONS: &str = r#"
+pub(super) const FUNCTIONS: &str = r#"
     SITE=/etc/nginx/sites-enabled/site CONFIG=/etc/wordpress/config-www.example.org.php CONTENT=/var/lib/wordpress/wp-content
     edit_nginx() { sed -i "$1" $SITE; systemctl reload nginx; }
     restart_php() { systemctl restart $(basename /usr/lib/systemd/system/php*-fpm.service); }
 "#;
 
-struct Fault {
-    name: &'static str,
-    cause: &'static str,
+pub(super) struct Fault {
+    pub(super) name: &'static str,
+    pub(super) cause: &'static str,
     /// What `stead away` must say.
     words: &'static str,
     /// Does what it advises; `None` if that is `stead sync`.
-    repair: Option<&'static str>,
+    pub(super) repair: Option<&'static str>,
 }
 
-const FAULTS: [Fault; 12] = [
+pub(super) const FAULTS: [Fault; 12] = [
     Fault {
         name: "no site",
         cause: "mv $SITE /root/site; ln -s ../sites-available/default /etc/nginx/sites-enabled/; systemctl restart nginx",

@@ -41,7 +41,7 @@ const FORECAST_WITHIN: Duration = Duration::from_secs(20);
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 It lists what could need you in that time, the most urgent first, each with its fix, and ends with yes or no. The exit code is 0
-for yes and 3 for no. By itself it changes nothing.
+for yes and 3 for no. By itself it changes nothing. After a deployment, it waits until that has followed and is rehearsed.
 
 With --start, which needs the admin role, the mesh may do more until you are back: rebuild servers as [rebuild] allows, fence
 as [fence] allows even after its `until`, and demote a server if only its system files change.
@@ -153,7 +153,7 @@ pub(super) async fn check(session: &Session, args: &AwayArgs) -> Result<Away, Fa
     }
     pages::wait_until_checked(session).await;
     // The servers' reports, which are read next, then have these results too.
-    let comparisons = release::compare_with_holder(session).await;
+    let comparisons = release::settling::compare_when_settled(session).await;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;

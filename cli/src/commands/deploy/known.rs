@@ -28,7 +28,9 @@ impl Known {
         let lacks_token = || site.token_files().into_iter().any(lacks);
         if fault.kind == FindingKind::Backup {
             let Some((_, spec)) = site.backups.iter().find(|(name, _)| fault.is_about(name.as_str())) else {
-                return false;
+                let files =
+                    site.offsite.iter().flat_map(|it| it.credentials_file.iter().chain([&it.password_file]));
+                return files.into_iter().any(|file| lacks(file) || lacks(RESTIC));
             };
             return lacks(RESTIC)
                 || lacks(SQLITE)
@@ -44,6 +46,7 @@ impl Known {
             (FindingKind::ErrorPage, !self.failing_services.is_empty()),
             (FindingKind::Certificate, lacks_token() || lacks_ca()),
             (FindingKind::Driver, lacks_token() || lacks(NFT)),
+            (FindingKind::Routing, lacks_token()),
             (FindingKind::Files, lacks(SQLITE)),
         ];
         causes.contains(&(fault.kind, true))

@@ -121,7 +121,7 @@ pub(super) async fn deploy(args: &DeployArgs, global: &Global, output: &Output) 
     if args.upgrade {
         deployment.upgrade(existing, file).await
     } else {
-        deployment.install(existing, file).await
+        Box::pin(deployment.install(existing, file)).await
     }
 }
 

@@ -48,8 +48,7 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
 fn refuse_shared_code_of_root(plan: &mut Plan, survey: &Survey) {
     for (file, text) in &survey.cron_texts {
         for code in root_code::named_in(file, text) {
-            let link = survey.links.iter().rfind(|(link, _)| is_within(&code, link));
-            let real = link.map_or(code.clone(), |(link, target)| code.replacen(link, target, 1));
+            let real = survey.resolved(&code);
             if plan.places.iter().any(|place| place.fate.is_directory() && is_within(&real, &place.path)) {
                 plan.obstacles.push(format!(
                     "{file} makes root run {code}, which the other server could change. Move that job to the crontab of the application's user."

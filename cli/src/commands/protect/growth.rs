@@ -11,7 +11,7 @@ use super::site_edit::Edit;
 use super::site_text::{self, Choices, ENDPOINT};
 use super::steps::Server;
 use super::survey::Survey;
-use super::{ProtectArgs, draft_plan, lacks, questions, refuse_unless_covered, single};
+use super::{ProtectArgs, draft_plan, following, lacks, questions, refuse_unless_covered, single};
 use crate::agreement::Agreement;
 use crate::commands::deploy::targets::name_and_destination;
 use crate::commands::shared::change::confirm;
@@ -149,6 +149,7 @@ impl Growth {
             place.fate = Fate::LeftOut;
         }
         plan.finish();
+        following::add(&mut plan, first);
         let is_cold = plan.front().is_some();
         let is_new = |part: &Part| !site.covers(part) && !accounting.leaves_out(&part.label());
 
@@ -243,6 +244,25 @@ impl Growth {
         Choices { servers, domains, zone: zone_of(site).into(), ..Choices::default() }
     }
 
+    /// What root has begun to run becomes an exception, also in the earlier paths.
+    fn extend_follow(&self, edit: &mut Edit, site: &Site) {
+        let Some(release) = site.release.as_deref() else { return };
+        let Some((earlier, found)) = release.follow.as_ref().zip(self.plan.release.follow.as_ref()) else {
+            return;
+        };
+        let is_added = |path: &&String| {
+            self.plan.places.iter().any(|it| it.fate == Fate::Release && is_within(path, &it.path))
+        };
+        let paths = BTreeSet::from_iter(found.paths.iter().filter(is_added).chain(&earlier.paths).cloned());
+        let images = found.images.iter().filter(|image| self.has_news() && !release.images.contains(*image));
+        edit.extend(&["release", "follow", "paths"], paths.iter().map(|path| quoted(path)));
+        edit.extend(&["release", "follow", "images"], images.map(|image| quoted(image)));
+        edit.extend(
+            &["release", "follow", "except"],
+            following::exceptions_in(found, &paths).map(|path| quoted(path)),
+        );
+    }
+
     /// The text of the file with all that is new.
     pub(super) fn added_to(
         &self,
@@ -261,6 +281,7 @@ impl Growth {
             &["accounting", "leave_out"],
             self.accounting.leave_out.iter().map(|label| quoted(label)),
         );
+        self.extend_follow(&mut edit, site);
         if !self.has_news() {
             return Ok(edit.text());
         }

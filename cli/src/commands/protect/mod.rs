@@ -9,13 +9,17 @@
 
 mod adoption;
 mod certbot;
-mod comparison;
 mod compose;
 mod containers;
 #[cfg(test)]
 mod containers_tests;
 mod cron;
 mod estimate;
+#[cfg(target_os = "linux")]
+pub(super) mod export;
+mod following;
+#[cfg(test)]
+mod following_tests;
 mod growth;
 #[cfg(test)]
 mod growth_tests;
@@ -24,6 +28,7 @@ mod native;
 #[cfg(test)]
 mod native_tests;
 mod networks;
+mod offsite;
 mod output;
 mod overrides;
 mod packages;
@@ -31,6 +36,7 @@ mod people;
 mod php;
 mod plan;
 mod preparation;
+mod proofs;
 mod questions;
 mod recipe;
 mod redis;
@@ -50,11 +56,12 @@ mod survey_tests;
 #[cfg(test)]
 mod tests;
 mod undoing;
+pub(super) mod vacancy;
 mod volumes;
 mod watch;
 
 use super::apply::would_change;
-use super::deploy::targets::{context_file, default_directory, ip_of, name_and_destination};
+use super::deploy::targets::{context_file, default_directory, name_and_destination};
 use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
@@ -65,28 +72,27 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Output, note, warn};
 use crate::site_file::SiteFile;
 use crate::stored_text::setup::PROTECTED_SITE;
-use crate::words::{hex, size};
+use crate::words::hex;
 use crate::{file, progress};
 use clap::Args;
 use output::{Protected, Shown};
 use overrides::Managed;
-use plan::{Fate, Plan};
+use plan::Plan;
 use runner::{AGAIN, Runner};
 use site_text::{TOKEN_FILE, WEBHOOK_FILE};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use stead_deploy::servers::{self, Host, Ssh, application, pages};
+use stead_deploy::servers::pages;
 use stead_node::base::replace;
 use stead_proto::features::files::spec::Owners;
 use stead_proto::site::Site;
 use stead_proto::state::State;
 use steps::{Deployment, Server, Steps, name};
 use survey::Survey;
+use vacancy::{in_use_by, lacks, unfit};
 use watch::Watch;
 
 const PASSWORD_FILE: &str = "backup.password";
-/// Beside three copies of the data: a database's log, images and packages.
-const SPARE_KB: u64 = 5 << 20;
 
 /// Put a running site on two servers, with backups and failover
 #[derive(Debug, Args)]
@@ -139,6 +145,10 @@ pub(super) struct ProtectArgs {
     /// A webhook for notifications, such as a topic at ntfy.sh; saved as notify.url [default: ask, or nobody]
     #[arg(long, value_name = "URL")]
     notify: Option<String>,
+    /// A place outside the mesh for a backup of the whole site: s3:https://HOST/BUCKET or sftp:USER@HOST:/PATH; save its key as offsite.key [default: ask, or none]
+    #[allow(clippy::doc_markdown, rustdoc::bare_urls, reason = "it is help")]
+    #[arg(long, value_name = "PLACE")]
+    offsite: Option<String>,
     /// A Compose service or a unit whose data the site can lose, such as a Redis
     #[arg(long = "cache", value_name = "SERVICE")]
     caches: Vec<String>,
@@ -148,7 +158,7 @@ pub(super) struct ProtectArgs {
     /// Go on although some data is not covered
     #[arg(long)]
     allow_uncovered_data: bool,
-    /// Do not try the site on the standby first; for a site that cannot start without a network
+    /// Do not try the site on the standby, now or later; for a site that cannot start without a network
     #[arg(long)]
     no_rehearsal: bool,
     /// Leave the drill for later, which makes visitors wait twice; until then, `stead away` says no
@@ -217,6 +227,7 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
                 refuse_older_file(&args.site, settled_state(&mesh)?)?;
             }
             let mut file = site_file(args, servers, witness, context.exists()).await?;
+            file = offsite::add_later(args, file, witness)?;
             if is_whole {
                 file = Box::pin(growth::extend(args, servers, witness, &mesh, file)).await?;
             }
@@ -270,6 +281,8 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
             drilled: ready.is_some() && !args.no_drill,
             ready: ready == Some(true),
             notifies,
+            offsite: file.site.offsite.as_ref().map(|offsite| offsite.location.clone()),
+            for_restore: offsite::lines_to_keep(&args.site, &file.site),
             took_ms,
         },
         Protected::render,
@@ -323,21 +336,7 @@ async fn examine(args: &ProtectArgs, server: &str) -> Result<Server, Failure> {
     } else {
         server.into()
     })?;
-    let ssh = Ssh::new(&args.ssh)
-        .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
-    let address = ip_of(&ssh, &destination).await;
-    let reading = async {
-        let mut host = Host::connect(ssh, &destination).await?;
-        let system = servers::Survey::of(&host).await?;
-        if system.needs_sudo() {
-            host.use_sudo();
-        }
-        application::survey(&host).await.map(|said| (host, said, system.runs_stead()))
-    };
-    let read = progress::during(&format!("reading what runs on {destination}"), reading).await;
-    let (host, said, runs_stead) =
-        read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
-    Ok(Server { name, host, address, runs_stead, survey: Survey::parse(&said)? })
+    vacancy::read_server(&args.ssh, name, &destination).await
 }
 
 fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
@@ -348,6 +347,7 @@ fn plan_without(left_out: &[String], survey: &Survey, standby: Option<&Survey>, 
     let mut plan = draft_plan(survey, standby, caches, None);
     left_out.iter().for_each(|path| plan.leave_out(path));
     plan.finish();
+    following::add(&mut plan, survey);
     plan.obstacles.extend(survey.panel.iter().map(|path| {
         format!("{path} belongs to a control panel, which stead cannot run on two servers. Move the site to a server without one.")
     }));
@@ -387,49 +387,6 @@ fn draft_plan(survey: &Survey, standby: Option<&Survey>, caches: &[String], site
     } else {
         usual
     }
-}
-
-/// Why a server cannot be the standby.
-fn unfit(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
-    let in_use = in_use_by(standby)
-        .map(|what| format!("The standby is not empty: it has {what}. Use a fresh server."));
-    in_use.into_iter().chain(lacks(plan, first, standby)).collect()
-}
-
-/// What the standby would need for the plan.
-fn lacks(plan: &Plan, first: &Survey, standby: &Survey) -> Vec<String> {
-    let mut reasons = Vec::new();
-    let needs_system = !plan.release.units.is_empty()
-        || plan
-            .places
-            .iter()
-            .any(|place| matches!(&place.fate, Fate::Database(it) if it.bridged().is_none()));
-    if standby.machine != first.machine || (needs_system && standby.system != first.system) {
-        let [has, needs] = [standby, first].map(|survey| format!("{} on {}", survey.system, survey.machine));
-        reasons.push(format!("The standby has {has}, and the site needs {needs}."));
-    }
-    if ![first.docker_root.as_str(), ""].contains(&standby.docker_root.as_str())
-        && !plan.release.images.is_empty()
-    {
-        reasons.push(format!("Give Docker on the standby the data-root {}.", first.docker_root));
-    }
-    let sizes = plan.places.iter().filter_map(|place| Some(first.places.get(&place.path)?.kb));
-    let needed_kb = sizes.fold(SPARE_KB, |sum, kb| sum.saturating_add(kb.saturating_mul(3)));
-    if standby.free_kb < needed_kb {
-        let [free, needed] = [standby.free_kb, needed_kb].map(|kb| size(kb.saturating_mul(1_024)));
-        reasons.push(format!(
-            "The standby has {free} free. The data, its earlier states and its backups need {needed}."
-        ));
-    }
-    reasons
-}
-
-/// The first sign that a server has a site.
-fn in_use_by(survey: &Survey) -> Option<String> {
-    let plan = plan_for(survey, None, &[]);
-    let data = plan.places.iter().find(|place| place.fate.is_backed_up()).map(|place| place.path.clone());
-    data.or(plan.ports.first().map(|port| format!("a server on port {port}")))
-        .or(survey.containers.first().map(|container| format!("the container {}", container.name())))
 }
 
 fn stage_of(mesh: &Agreement<'_>) -> Result<Option<Stage>, Failure> {
@@ -525,6 +482,9 @@ async fn site_file(
     confirm(&question, args.yes).await?;
     if let Some(url) = &choices.webhook {
         write_webhook(path, url)?;
+    }
+    if choices.offsite.is_some() {
+        offsite::write_password(path)?;
     }
     write_password(&path.with_file_name(PASSWORD_FILE))
         .and_then(|()| file::replace(path, file.text.as_bytes()))

@@ -10,7 +10,7 @@ use stead_proto::features::files::spec::Owners;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::values::is_plain_path;
 
-const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
+pub(super) const WEB_SERVERS: [&str; 3] = ["nginx.service", "apache2.service", "caddy.service"];
 /// Beginnings of the names of units that every server has for itself.
 const SYSTEM_UNITS: &str = "systemd- dbus ssh cron getty@ serial-getty@ console-getty container-getty@ user@ docker containerd rsyslog atd \
     fail2ban crowdsec ufw firewalld postfix exim4 chrony ntp unattended- qemu- cloud- droplet- do-agent snap polkit udisks multipathd irqbalance \

@@ -38,6 +38,8 @@ struct Place {
     fate: Coverage,
     /// Whether a `directory` becomes a mirror.
     mirror: bool,
+    /// Whether a change of a `release` reaches the standby without `stead sync`, unless root reads it.
+    follows: bool,
     /// Why it is `uncovered`.
     why: Option<String>,
 }
@@ -69,6 +71,10 @@ pub(super) struct Protected {
     pub(super) ready: bool,
     /// Whether the site names somebody to notify.
     pub(super) notifies: bool,
+    /// The place of the offsite backup.
+    pub(super) offsite: Option<String>,
+    #[serde(skip)]
+    pub(super) for_restore: String,
     pub(super) took_ms: u64,
 }
 
@@ -97,7 +103,8 @@ impl Shown {
             let mirror = matches!(place.fate, Fate::Mirror { .. });
             let (used_by, application) =
                 (place.user.clone(), place.project.as_ref().unwrap_or(&place.user).clone());
-            Place { path: place.path.clone(), used_by, application, bytes, fate, mirror, why }
+            let follows = plan.release.follow.iter().any(|follow| follow.paths.contains(&place.path));
+            Place { path: place.path.clone(), used_by, application, bytes, fate, mirror, follows, why }
         };
         let jobs = plan.jobs.iter().map(|job| job.target.name().to_owned());
         Self {
@@ -116,7 +123,7 @@ impl Shown {
         // Each application stands where its most valuable data would.
         let (mut rows, mut above) = (Vec::from_iter(&self.places), None);
         rows.sort_by_key(|row| self.places.iter().position(|first| first.application == row.application));
-        for Place { path, application, bytes, fate, mirror, .. } in rows {
+        for Place { path, application, bytes, fate, mirror, follows, .. } in rows {
             let heading = match application.as_str() {
                 _ if above.replace(application) == Some(application) => "",
                 "" => "(other)",
@@ -127,6 +134,7 @@ impl Shown {
                 Coverage::Directory if *mirror => "a mirror follows within seconds; backed up",
                 Coverage::Sqlite | Coverage::Directory => "follows within seconds; backed up",
                 Coverage::Redis => "follows as it is saved; backed up",
+                Coverage::Release if *follows => "follows after each deployment",
                 Coverage::Release => "copied by `stead sync`",
                 Coverage::Cache => "a cache; not copied",
                 Coverage::LeftOut => "left out, as you have said",
@@ -171,7 +179,7 @@ impl Shown {
 
 impl Protected {
     pub(super) fn render(&self) -> String {
-        let Self { site, finished, drilled, ready, notifies, took_ms } = self;
+        let Self { site, finished, drilled, ready, notifies, for_restore, took_ms, .. } = self;
         if !finished {
             return "The site runs, but is not protected yet.\n".into();
         }
@@ -186,7 +194,7 @@ impl Protected {
         };
         format!(
             "\nThe site is on two servers and backed up, {drill}. That took {}.{left}\n{nobody}\
-             Keep {site}, backup.password and ~/.config/stead, with a copy elsewhere. Run `stead sync` after each deployment.\n",
+             Keep {site}, backup.password and ~/.config/stead, with a copy elsewhere. Deploy as before: `stead status` tells if a change needs `stead sync`.\n{for_restore}",
             crate::words::span(*took_ms)
         )
     }

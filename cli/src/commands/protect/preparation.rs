@@ -4,6 +4,7 @@ use super::certbot::Served;
 use super::overrides::Managed;
 use super::signed::{names_directory, names_stand_in};
 use super::steps::{Server, Steps};
+use super::survey::Survey;
 use super::volumes::volume_path;
 use super::{networks, people, recipe, single};
 use crate::commands::shared::setup::{Goal, Stage};
@@ -71,7 +72,7 @@ impl Steps<'_> {
         let [first, standby] = [self.first, self.standby];
         let mut packages =
             Vec::from_iter(self.site().release.iter().flat_map(|it| &it.packages).map(String::as_str));
-        packages.extend(self.docker_packages());
+        packages.extend(docker_packages_of(&self.first.survey));
         if self.goal != Goal::Protect
             || standby.runs_stead
             || packages.is_empty()
@@ -112,7 +113,7 @@ impl Steps<'_> {
         if !self.has_containers() {
             return Ok(());
         }
-        let (host, packages) = (&self.standby.host, Vec::from_iter(self.docker_packages()));
+        let (host, packages) = (&self.standby.host, Vec::from_iter(docker_packages_of(&self.first.survey)));
         let plugin = if self.projects().is_empty() { "" } else { "compose" };
         progress::during("installing Docker", application::install_docker(host, plugin, &packages)).await
     }
@@ -126,11 +127,6 @@ impl Steps<'_> {
 
     fn has_containers(&self) -> bool {
         !self.projects().is_empty() || !single::in_site(&self.first.survey, self.site()).is_empty()
-    }
-
-    fn docker_packages(&self) -> impl Iterator<Item = &str> {
-        let is_docker = |package: &&str| DOCKER_PACKAGES.split_whitespace().any(|known| known == *package);
-        self.first.survey.installed.iter().map(String::as_str).filter(is_docker)
     }
 
     /// The standby gets the override of a unit with the release, and a container gets the mount when it is made anew.
@@ -185,18 +181,9 @@ impl Steps<'_> {
 
     /// Docker would give a volume that it finds there to root.
     async fn make_volumes(&self, managed: &Managed<'_>) -> Result<(), RemoteError> {
-        let mut commands = Vec::new();
-        for (key, volume) in managed.config.volumes.iter().filter(|(_, volume)| volume.driver_opts.is_empty())
-        {
-            let labels = [("project", &managed.project.name), ("volume", key)]
-                .map(|(label, value)| format!("--label=com.docker.compose.{label}={value}"));
-            if !self.standby.survey.places.contains_key(&volume_path(&self.first.survey, &volume.name)) {
-                commands.push(
-                    [["volume".into(), "create".into()], labels, ["--".into(), volume.name.clone()]].concat(),
-                );
-            }
-        }
-        commands.extend(managed.unnamed.iter().map(|(_, mounted)| making_volume(&mounted.name)));
+        let is_missing =
+            |name: &str| !self.standby.survey.places.contains_key(&volume_path(&self.first.survey, name));
+        let commands = volumes_of(managed, is_missing);
         application::docker(&self.standby.host, "make the volumes", &commands).await
     }
 
@@ -261,6 +248,26 @@ impl Steps<'_> {
     }
 }
 
-fn making_volume(name: &str) -> Vec<String> {
+pub(super) fn docker_packages_of(survey: &Survey) -> impl Iterator<Item = &str> {
+    let is_docker = |package: &&str| DOCKER_PACKAGES.split_whitespace().any(|known| known == *package);
+    survey.installed.iter().map(String::as_str).filter(is_docker)
+}
+
+/// The arguments of `docker` that make each volume of a project.
+pub(super) fn volumes_of(managed: &Managed<'_>, is_missing: impl Fn(&str) -> bool) -> Vec<Vec<String>> {
+    let mut commands = Vec::new();
+    for (key, volume) in
+        managed.config.volumes.iter().filter(|(_, it)| it.driver_opts.is_empty() && is_missing(&it.name))
+    {
+        let labels = [("project", &managed.project.name), ("volume", key)]
+            .map(|(label, value)| format!("--label=com.docker.compose.{label}={value}"));
+        commands
+            .push([["volume".into(), "create".into()], labels, ["--".into(), volume.name.clone()]].concat());
+    }
+    commands.extend(managed.unnamed.iter().map(|(_, mounted)| making_volume(&mounted.name)));
+    commands
+}
+
+pub(super) fn making_volume(name: &str) -> Vec<String> {
     ["volume", "create", "--", name].map(String::from).into()
 }

@@ -59,7 +59,8 @@ pub(super) async fn choices(
     };
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
     let (dns, dns_server, webhook) = (dns.to_lowercase(), args.dns_server.clone(), webhook(args).await?);
-    Ok(Choices { servers, domains, dns, zone, dns_server, webhook, ..Choices::default() })
+    let (offsite, rehearses) = (super::offsite::choose(args).await?, !args.no_rehearsal);
+    Ok(Choices { servers, domains, dns, zone, dns_server, webhook, offsite, rehearses, ..Choices::default() })
 }
 
 /// stead leaves a CNAME record alone, so such a name cannot be the main one. If no name server answers, `stead deploy` says so.
@@ -113,7 +114,7 @@ pub(super) fn keep_ipv6(
     }
 }
 
-/// The one question that may stay without an answer.
+/// It may stay without an answer.
 async fn webhook(args: &ProtectArgs) -> Result<Option<String>, Failure> {
     let question = "Whom should stead notify? Type the URL of a webhook, such as https://ntfy.sh/YOUR-SECRET-TOPIC, or nothing for nobody.";
     let webhook = match &args.notify {
@@ -164,7 +165,7 @@ async fn ask(args: &ProtectArgs, question: &str, flag: &str) -> Result<String, F
     answer(args, question).await.ok_or_else(unanswered)
 }
 
-async fn answer(args: &ProtectArgs, question: &str) -> Option<String> {
+pub(super) async fn answer(args: &ProtectArgs, question: &str) -> Option<String> {
     if args.yes || !std::io::stdin().is_terminal() {
         return None;
     }

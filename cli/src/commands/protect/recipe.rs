@@ -8,7 +8,6 @@ use stead_deploy::servers::application::making_container;
 use stead_deploy::servers::rehearsal::{Part, Recipe};
 use stead_node::base::container_definition::{Definition, path_for};
 use stead_proto::cron;
-use stead_proto::features::database::spec::{Installation, MYSQL_UNIT};
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::scope::Scope;
 use stead_proto::site::Site;
@@ -36,11 +35,7 @@ pub(super) fn of(site: &Site, survey: &Survey) -> Recipe {
 
 /// Those of the site's databases outside containers.
 pub(super) fn database_units(site: &Site) -> impl Iterator<Item = &str> {
-    site.databases.values().filter_map(|spec| match &spec.installation {
-        Installation::Unit(unit) => Some(unit.as_str()),
-        Installation::MySql => Some(MYSQL_UNIT),
-        Installation::Directory { .. } | Installation::Container(_) | Installation::Bridged(_) => None,
-    })
+    site.databases.values().filter_map(|spec| spec.installation.own_unit())
 }
 
 /// What runs all the time. A scheduled job has no part in a page.
@@ -59,12 +54,8 @@ fn units(site: &Site, survey: &Survey) -> Vec<String> {
 }
 
 fn add_data(recipe: &mut Recipe, site: &Site, survey: &Survey) {
-    let whole = |path: String| Part { path, excluded: Vec::new() };
     for spec in site.files.values() {
-        let inner = spec.mirror().into_iter().flat_map(|mirror| &mirror.exclude);
-        let excluded = inner.map(|inner| format!("{}/{inner}", spec.path)).collect();
-        let mut parts = vec![Part { path: spec.path.clone(), excluded }];
-        parts.extend(spec.is_sqlite().then(|| whole(format!("{}-wal", spec.path))));
+        let parts = Part::of_files(spec);
         let mut mounts = survey.containers.iter().flat_map(|container| &container.mounts);
         let is_mounted =
             mounts.any(|mount| mount.source != "/" && is_within(&spec.path, survey.real(&mount.source)));
@@ -79,7 +70,7 @@ fn add_data(recipe: &mut Recipe, site: &Site, survey: &Survey) {
         let data = container.variable("PGDATA").unwrap_or("/var/lib/mysql");
         let around = container.mounts.iter().filter(|mount| is_within(data, &mount.destination));
         let mount = around.max_by_key(|mount| mount.destination.len());
-        recipe.numbered_data.extend(mount.map(|mount| whole(survey.real(&mount.source).into())));
+        recipe.numbered_data.extend(mount.map(|mount| Part::whole(survey.real(&mount.source).into())));
     }
 }
 

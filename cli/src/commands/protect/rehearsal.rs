@@ -2,25 +2,20 @@
 //!
 //! **Invariant.** It passes only if a page that works on the live server has been compared, and all such pages are the same.
 
-use super::comparison::{Reference, files_of, works};
 use super::steps::Steps;
 use super::{estimate, recipe};
 use crate::exit::Failure;
+use crate::features::release::page_comparison::{PageComparison, Reference, front_pages, works};
 use crate::output::{note, warn};
 use crate::progress;
-use crate::words::{list, terminal_safe};
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-use stead_deploy::servers::pages::Visit;
+use crate::words::{lines_for_terminal, list, terminal_safe};
+use std::time::Duration;
 use stead_deploy::servers::rehearsal::{Recipe, Rehearsal};
 use stead_deploy::servers::{RemoteError, application};
 use stead_node::base::seed;
 
 /// For an application to start.
 pub(super) const WORKS_WITHIN: Duration = Duration::from_secs(120);
-/// The same while one of its units or containers has failed.
-const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Why a rehearsal has not passed.
 enum Stop {
@@ -73,7 +68,7 @@ impl Steps<'_> {
             warn(&format!("{cause}\nSo the copy passes through this machine, which keeps none of it."));
         }
         progress::during("installing packages", rehearsal.install_packages()).await?;
-        let (live, urls, mut before) = (self.visit_of_live_server(), self.front_pages(), Vec::new());
+        let (live, urls, mut before) = (self.visit_of_live_server(), front_pages(self.site()), Vec::new());
         for url in &urls {
             before.push(live.page(url).await?);
         }
@@ -102,10 +97,12 @@ impl Steps<'_> {
         let copying = progress::during("copying the images", rehearsal.copy_images());
         estimate::during(standby, survey.kb_of_images(), copying).await?;
         let complaints = progress::during("starting the site", rehearsal.start_site()).await?;
+        let comparison = PageComparison { site: self.site(), live, standby, references };
         if let Some(difference) =
-            progress::during("comparing the pages", self.wait_for_pages(rehearsal, &references)).await?
+            progress::during("comparing the pages", comparison.wait(rehearsal, WORKS_WITHIN)).await?
         {
-            return Err(Stop::Pages(difference, complaints + &rehearsal.logs().await?));
+            let sentence = format!("on {}, {difference}.", self.standby.name);
+            return Err(Stop::Pages(sentence, complaints + &rehearsal.logs().await?));
         }
         let failed = rehearsal.failed().await?;
         if !failed.is_empty() {
@@ -115,7 +112,7 @@ impl Steps<'_> {
                 list(&failed)
             )));
         }
-        let urls = Vec::from_iter(references.iter().map(|(url, _)| url));
+        let urls = Vec::from_iter(comparison.references.iter().map(|(url, _)| url));
         note(&format!("{} showed the same as {} at {}", self.standby.name, self.first.name, list(&urls)));
         let mirrors = self.site().files.values().filter(|spec| spec.mirror().is_some());
         let paths = recipe.code.iter().map(|part| &*part.path).chain(mirrors.map(|spec| &*spec.path));
@@ -127,52 +124,4 @@ impl Steps<'_> {
         let command = ["rm", "-rf", "--one-file-system", seed::DIRECTORY].map(String::from);
         application::run(&self.standby.host, "remove the rehearsal's copy", &command).await
     }
-
-    /// Returns the difference that has remained.
-    async fn wait_for_pages(
-        &self,
-        rehearsal: &Rehearsal<'_>,
-        references: &[(String, Reference)],
-    ) -> Result<Option<String>, RemoteError> {
-        let begun = Instant::now();
-        while let Some(difference) = self.first_difference(references).await? {
-            let waited = begun.elapsed();
-            if waited >= WORKS_WITHIN || (waited >= RECOVERS_WITHIN && !rehearsal.failed().await?.is_empty())
-            {
-                return Ok(Some(difference));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        Ok(None)
-    }
-
-    async fn first_difference(
-        &self,
-        references: &[(String, Reference)],
-    ) -> Result<Option<String>, RemoteError> {
-        let (rehearsed, standby) = (Visit::Rehearsal(&self.standby.host), &self.standby.name);
-        let ignore =
-            BTreeSet::from_iter(self.site().pages.values().flat_map(|spec| spec.ignore.iter().copied()));
-        let hosts = Vec::from_iter(self.site().endpoints.values().flat_map(|spec| spec.hosts()));
-        let is_served = |status: Option<u16>| status.is_some_and(|status| (200..400).contains(&status));
-        for (url, reference) in references {
-            let page = rehearsed.page(url).await?;
-            if let Some(difference) = reference.difference(&page, &ignore) {
-                return Ok(Some(format!("on {standby}, {url} {difference}.")));
-            }
-            let files = files_of(&page, &hosts);
-            let failing =
-                files.iter().zip(rehearsed.statuses(&files).await?).filter(|(_, status)| !is_served(*status));
-            let failing = Vec::from_iter(failing.map(|(file, _)| file.clone()));
-            let on_live = self.visit_of_live_server().statuses(&failing).await?;
-            if let Some((file, _)) = failing.iter().zip(on_live).find(|(_, status)| is_served(*status)) {
-                return Ok(Some(format!("{standby} does not serve {file}, which {url} needs.")));
-            }
-        }
-        Ok(None)
-    }
-}
-
-fn lines_for_terminal(text: &str) -> String {
-    Vec::from_iter(text.lines().map(|line| terminal_safe(&line.replace('\t', " ")))).join("\n")
 }

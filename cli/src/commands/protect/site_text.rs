@@ -1,12 +1,14 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
 use super::certbot::Served;
-use super::comparison::works;
 use super::plan::{Fate, Place, Plan};
+use super::{following, offsite};
 use crate::client::aliases::Lead;
 use crate::features::absence;
 use crate::features::database::section::keys_of;
 use crate::features::files::section::word_for;
+use crate::features::release::page_comparison::works;
+use crate::features::release::section::lists_of;
 use crate::site_file::toml_text::{Lines, key, list, quoted};
 use crate::stored_text::setup::PROTECTED_SITE;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +16,7 @@ use std::net::IpAddr;
 use stead_node::base::container_definition::is_unnamed_volume;
 use stead_proto::features::absence::accounting::Accounting;
 use stead_proto::features::jobs::spec::JobTarget;
+use stead_proto::features::release::spec::Follow;
 use stead_proto::id::Name;
 use stead_proto::limits::{NAME_BYTES_MAX, SERVICES_MAX};
 use stead_proto::site::values::is_within;
@@ -42,6 +45,8 @@ pub(super) struct Choices {
     pub(super) zone: String,
     pub(super) dns_server: Option<String>,
     pub(super) webhook: Option<String>,
+    pub(super) offsite: Option<String>,
+    pub(super) rehearses: bool,
     /// The words of a command that makes the containers of a new release.
     pub(super) reload: Vec<String>,
     /// For `[accounting]`.
@@ -79,6 +84,7 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
     text.certificates(plan, choices);
     text.data(plan, choices, FIRST_DATABASE_PORT);
     text.release(plan, choices);
+    text.text.extend(choices.offsite.as_deref().map(|place| offsite::section(place, witness)));
     text.text += &accounting_section(choices.left_out.clone());
     text.text.extend(choices.webhook.as_deref().map(notify_section));
     if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
@@ -371,8 +377,17 @@ impl Text {
             (!choices.reload.is_empty())
                 .then(|| ("reload", format!("{{ command = {} }}", list(&choices.reload)))),
         );
+        let follow = plan.release.follow.clone().unwrap_or_default();
+        let follow = Follow {
+            except: following::exceptions_in(&follow, &follow.paths).cloned().collect(),
+            ..follow.clone()
+        };
+        let needed =
+            lists_of(&follow).into_iter().filter(|(key, all)| !all.is_empty() || *key == "follow.paths");
+        keys.extend(needed.map(|(key, all)| (key, list(&Vec::from_iter(all.iter().cloned())))));
+        keys.extend(choices.rehearses.then(|| ("rehearse", "true".into())));
         self.section(
-            "Code and settings. Run `stead sync` after each deployment: see docs/releases.md.",
+            "Code and settings. What `follow` names reaches the standby by itself, and all else by `stead sync`: see docs/releases.md.",
             "release",
             &keys,
         );

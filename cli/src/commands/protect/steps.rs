@@ -18,11 +18,11 @@ use crate::commands::shared::servers::checks::FailingChecks;
 use crate::commands::shared::session::{Global, Session, settled_state};
 use crate::commands::shared::setup::{self, Goal, Progress, Stage, Step, Then};
 use crate::exit::Failure;
-use crate::features::backup::command::run::RunArgs;
 use crate::features::database::command::CopyArgs;
 use crate::features::database::view::databases;
 use crate::features::release::command::SyncArgs;
-use crate::features::{backup, database, release};
+use crate::features::release::page_comparison::front_pages;
+use crate::features::{database, release};
 use crate::output::{Outcome as _, Output, note};
 use crate::render::Paint;
 use crate::site_file::SiteFile;
@@ -31,9 +31,8 @@ use crate::{progress, view};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_deploy::servers::pages::{Visit, front_page};
+use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::{Host, application};
-use stead_proto::features::backup::BackupSeen;
 use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
@@ -50,7 +49,7 @@ pub(super) const SOON: Duration = Duration::from_secs(120);
 /// A DNS service may take minutes to publish a challenge.
 const ORDERED_WITHIN: Duration = Duration::from_secs(600);
 /// For the first copy of all data. The same command waits again.
-const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
+pub(super) const COPIED_WITHIN: Duration = Duration::from_secs(3_600);
 
 pub(super) struct Server {
     pub(super) name: Name,
@@ -138,7 +137,10 @@ impl Steps<'_> {
                     self.apply_file(session, self.path, FailingChecks::Refuse).await?;
                 }
                 Step::Drill => self.drill(session).await?,
-                Step::Away => is_ready = self.ask_about_absence(session).await?,
+                Step::Away => {
+                    self.prove_offsite_backup(session).await?;
+                    is_ready = self.ask_about_absence(session).await?;
+                }
             }
             Ok(Then::GoOn)
         };
@@ -223,6 +225,7 @@ impl Steps<'_> {
     }
 
     async fn drill(&self, session: &Session) -> Result<(), Failure> {
+        self.wait_for_rehearsal(session).await?;
         wait(session, SOON, "the mesh is healthy", is_healthy).await?;
         if !self.wants_drill {
             note(&format!("Left out, as you have said. Run `stead drill {ENDPOINT}` at a quiet time."));
@@ -290,6 +293,13 @@ impl Steps<'_> {
 
     /// The default settings of a new standby's packages are newer than the site's, and only a named direction overwrites them.
     async fn sync(&self, session: &Session, start: Start) -> Result<(), Failure> {
+        // The holder may have the changes of an intruder.
+        if self.goal == Goal::Replace {
+            let installing = release::kept::install_approved(session, &self.standby.name);
+            if self.runner.quietly("sync", installing).await? {
+                return Ok(());
+            }
+        }
         let args = SyncArgs::confirmed(start.is_standby_new.then(|| self.first.name.clone()));
         self.runner.expect_success("sync", release::command::run(session, &args)).await
     }
@@ -369,28 +379,6 @@ impl Steps<'_> {
         let containers = survey.containers.iter().filter(|it| self.site().has_database_in(it.name()));
         let volumes = containers.flat_map(|container| &container.mounts).map(|it| survey.real(&it.source));
         survey.kb_of(mirrors.map(|spec| spec.path.as_str()).chain(units).chain(volumes))
-    }
-
-    /// The agents make and prove the first ones by themselves.
-    async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
-        let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
-            let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
-            nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
-        };
-        let names = || self.site().backups.keys();
-        let have_ended = |mesh: &Agreement<'_>| {
-            names().all(|name| {
-                is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
-            })
-        };
-        wait(session, COPIED_WITHIN, "the backups are proven", have_ended).await?;
-        for name in names() {
-            if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
-                let args = RunArgs { backup: name.clone(), prove: true };
-                self.runner.expect_success("backup run", backup::command::run::run(session, &args)).await?;
-            }
-        }
-        Ok(())
     }
 
     async fn ask_for_relay(&self, session: &Session, reached: Stage) -> Result<Then, Failure> {
@@ -477,14 +465,7 @@ impl Steps<'_> {
     }
 
     pub(super) async fn watch(&self, patience: Duration) -> Watch<'_> {
-        Watch::begin(&self.first.host, self.visit_of_live_server(), self.front_pages(), patience).await
-    }
-
-    pub(super) fn front_pages(&self) -> Vec<String> {
-        let endpoints = self.site().endpoints.values();
-        endpoints
-            .flat_map(|spec| spec.hosts().map(|host| front_page(spec.ports.contains(&443), host)))
-            .collect()
+        Watch::begin(&self.first.host, self.visit_of_live_server(), front_pages(self.site()), patience).await
     }
 
     pub(super) fn visit_of_live_server(&self) -> Visit<'_> {

@@ -113,6 +113,14 @@ pub(super) struct Survey {
     pub(super) certbot: Vec<Lineage>,
     /// On a protected server: stead's directory for a certificate, and certbot's for which that stands in.
     pub(super) stand_ins: BTreeMap<String, String>,
+    /// The units of which no command runs as root, each with its user.
+    pub(super) unprivileged: BTreeMap<String, String>,
+    /// The users who can become root without a password.
+    pub(super) like_root: BTreeSet<String>,
+    /// What the settings of web servers and PHP make root read.
+    pub(super) read_by_root: BTreeSet<String>,
+    /// The Compose projects whose files name further Compose files.
+    pub(super) includes: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -310,6 +318,10 @@ impl Survey {
             }
             ["link", path, real] => _ = self.links.insert(path.into(), real.into()),
             ["sqlite", path, owner] => _ = self.sqlite.insert(path.into(), owner.parse().ok()?),
+            ["unprivileged", unit, user] => _ = self.unprivileged.insert(unit.into(), user.into()),
+            ["like-root", user] => _ = self.like_root.insert(user.into()),
+            ["read-by-root", path] => _ = self.read_by_root.insert(path.into()),
+            ["includes", project] => _ = self.includes.insert(project.into()),
             ["store", path] => _ = self.stores.insert(path.into()),
             ["stand-in", own, live] => _ = self.stand_ins.insert(own.into(), live.into()),
             ["certbot", directory, name, ca, ref names @ ..] => {
@@ -355,6 +367,12 @@ impl Survey {
 
     pub(super) fn real<'a>(&'a self, path: &'a str) -> &'a str {
         self.links.get(path).map_or(path, String::as_str)
+    }
+
+    /// The same for a path below a link.
+    pub(super) fn resolved(&self, path: &str) -> String {
+        let link = self.links.iter().rfind(|(link, _)| is_within(path, link));
+        link.map_or_else(|| path.into(), |(link, target)| path.replacen(link, target, 1))
     }
 
     /// The containers of one service, without those of `docker compose run`.

@@ -1,5 +1,6 @@
 //! Plans for surveys of typical servers.
 
+use super::plan::Fate;
 use super::*;
 use crate::client::aliases::Lead;
 use serde_json::{Value, json};
@@ -578,6 +579,8 @@ pub(super) fn site_of(plan: &Plan) -> SiteFile {
         webhook: Some("https://ntfy.sh/topic".into()),
         reload: vec!["/bin/true".into()],
         left_out: [].into(),
+        offsite: None,
+        rehearses: true,
     };
     SiteFile::parse("site.toml", &site_text::write(plan, &choices)).unwrap()
 }

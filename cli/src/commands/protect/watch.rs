@@ -3,6 +3,7 @@
 //! **Invariant.** Only a page that has worked before counts, and only while ssh works: a lost connection undoes nothing. Nor does
 //! a failure while somebody types on that server, which may be his doing.
 
+use crate::features::release::page_comparison::works;
 use crate::progress;
 use std::cell::Cell;
 use std::time::Duration;
@@ -41,7 +42,7 @@ impl<'a> Watch<'a> {
         let mut pages = Vec::new();
         for url in urls {
             let status = visit.page(&url).await.map_or(0, |page| page.status);
-            pages.extend(super::comparison::works(status).then_some((url, status)));
+            pages.extend(works(status).then_some((url, status)));
         }
         Self { live, visit, pages, patience, failing_since: Cell::new(None), is_broken: Cell::new(false) }
     }

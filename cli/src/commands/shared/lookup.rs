@@ -21,12 +21,20 @@ pub(crate) fn no_such_node(state: &State, node: &Name) -> Failure {
     Failure::Usage(unknown("server", node.as_str(), &known))
 }
 
+/// `None` for the offsite backup.
 pub(crate) fn backup_named<'s>(
     state: &'s stead_proto::state::State,
     name: &Name,
-) -> Result<&'s BackupSpec, Failure> {
-    let known: Vec<&str> = state.site.backups.keys().map(Name::as_str).collect();
-    state.site.backups.get(name).ok_or_else(|| Failure::Usage(unknown("backup", name.as_str(), &known)))
+) -> Result<Option<&'s BackupSpec>, Failure> {
+    let known = state.site.backup_names();
+    if !known.contains(name) {
+        return Err(Failure::Usage(unknown(
+            "backup",
+            name.as_str(),
+            &Vec::from_iter(known.iter().map(Name::as_str)),
+        )));
+    }
+    Ok(state.site.backups.get(name))
 }
 
 pub(crate) fn unknown(kind: &str, name: &str, known: &[&str]) -> String {

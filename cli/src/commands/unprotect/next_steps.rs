@@ -45,6 +45,12 @@ pub(super) fn all(agreement: &Agreement<'_>, state: &State, kept: &Kept<'_>) -> 
             spec.directory, spec.password_file
         ));
     }
+    if let Some(offsite) = &site.offsite {
+        steps.push(format!(
+            "Replace the offsite backup. What is at {} stays, and `stead restore` can read it.",
+            offsite.location
+        ));
+    }
     for (name, spec) in &site.databases {
         if let Some(bridged) = spec.installation.bridged() {
             steps.push(format!(

@@ -1,7 +1,7 @@
 //! Finds backups that fail or were not restored lately, and data without one.
 
 use crate::findings::{APPLY, Facts, PlannedAbsence};
-use crate::json::Severity::{Advice, Fault, Risk};
+use crate::json::Severity::{Advice, Fault, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind};
 use crate::words::{day, list};
 use stead_proto::id::Name;
@@ -19,13 +19,25 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let inside_only = site.backups.iter().filter(|(_, spec)| spec.locations.is_empty());
     let inside_only: Vec<&str> = inside_only.map(|(name, _)| name.as_str()).collect();
-    if !inside_only.is_empty() {
+    if let Some(offsite) = &site.offsite {
+        let by = facts.state.member_named(offsite.by.as_str()).filter(|member| member.role.serves());
+        let text = format!(
+            "An intruder on {}, which runs the site, could read and delete the offsite backup.",
+            offsite.by
+        );
+        found.extend(
+            by.map(|_| Advice.finding(Kind::Backup, text).remedy("Name a witness as `by` under [offsite].")),
+        );
+    } else if !inside_only.is_empty() {
         let text = format!(
             "The backup of {} is only on these servers, and would be lost with them.",
             list(&inside_only)
         );
-        let remedy =
-            format!("Add a place outside the mesh as `to` under [backup.NAME] {APPLY}. See docs/backups.md.");
+        let remedy = if site.accounting.is_some() {
+            "Run your `stead protect` command again with --offsite PLACE. See docs/restore.md.".into()
+        } else {
+            format!("Add a place outside the mesh as `to` under [backup.NAME] {APPLY}. See docs/backups.md.")
+        };
         found.push(Advice.finding(Kind::Backup, text).remedy(remedy));
     }
     let Some(absence) = facts.absence else { return found };
@@ -37,8 +49,21 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Risk.finding(Kind::Backup, text).remedy(remedy).about(name.as_str()));
         }
     }
-    found.extend(site.backups.keys().filter_map(|name| unproven(facts, absence, name)));
+    for name in &site.backup_names() {
+        found.extend(unproven(facts, absence, name).or_else(|| unproven_places(facts, name)));
+    }
     found
+}
+
+fn unproven_places(facts: &Facts<'_>, name: &Name) -> Option<Finding> {
+    let places = facts.mesh.backups.iter().filter(|backup| backup.name == name.as_str());
+    let servers = Vec::from_iter(
+        places.filter(|backup| backup.proven_unix_ms.is_none()).map(|backup| backup.node.clone()),
+    );
+    let text = format!("The snapshots of the backup {name} on {} were never restored.", list(&servers));
+    let finding =
+        Unchecked.finding(Kind::Restore, text).remedy(format!("Run `stead backup run {name} --prove`."));
+    (!servers.is_empty()).then(|| finding.about(name.as_str()).on_all(servers))
 }
 
 fn unproven(facts: &Facts<'_>, absence: &PlannedAbsence, name: &Name) -> Option<Finding> {

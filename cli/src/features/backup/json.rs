@@ -19,7 +19,7 @@ pub struct Backup {
     pub count: u32,
     /// The newest of them.
     pub newest: Option<Snapshot>,
-    /// The time of the last snapshot that the node has restored as a proof.
+    /// The time of the last snapshot of the node that it, or another node for it, has restored as a proof.
     pub proven_unix_ms: Option<u64>,
     /// With `point_in_time`: the database can be restored to any moment between these two.
     pub restorable_unix_ms: Option<[u64; 2]>,

@@ -1,7 +1,8 @@
-//! Reads and writes `[backup.NAME]`.
+//! Reads and writes `[backup.NAME]` and `[offsite]`.
 
 use crate::files::document::{Table, Value, ms_text};
 use crate::files::site_file::toml_text::{Lines, key, list, names, quoted};
+use stead_proto::features::backup::offsite::OffsiteSpec;
 use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
 use stead_proto::features::database::spec::Engine;
 use stead_proto::id::Name;
@@ -16,6 +17,9 @@ const KEEP_MS_MAX: u32 = 4_233_600_000;
 const POINT_IN_TIME_MS: std::ops::RangeInclusive<u32> = 86_400_000..=KEEP_MS_MAX;
 const DIRECTORY_DEFAULT: &str = "/var/backups/stead";
 const PASSWORD_FILE_DEFAULT: &str = "/etc/stead/backup.password";
+/// Their names, in the agent's directory and beside the site file.
+pub(crate) const OFFSITE_PASSWORD: &str = "offsite.password";
+pub(crate) const OFFSITE_KEY: &str = "offsite.key";
 const PROVE_AT_MINUTE_DEFAULT: u16 = 4 * 60;
 
 /// `None` if `to` is missing or invalid. That is reported.
@@ -45,6 +49,34 @@ pub(crate) fn read(table: &Table<'_>, name: &Name, site: &Site) -> Option<Backup
     };
     table.finish();
     places.map(|_| spec)
+}
+
+/// `None` if a key is missing or invalid. That is reported.
+pub(crate) fn read_offsite(table: &Table<'_>) -> Option<OffsiteSpec> {
+    let text = |value: Value<'_>| Some(value.text()?.trim().trim_end_matches('/').to_owned());
+    let location = table.require("to", "\"s3:https://HOST/BUCKET\"").and_then(text);
+    let by = table.require("by", "\"witness\"").and_then(|value| value.parse("server name", "\"witness\""));
+    let [password_file, key_file] = [("password_file", OFFSITE_PASSWORD), ("credentials_file", OFFSITE_KEY)]
+        .map(|(key, name)| table.get(key).and_then(text).unwrap_or_else(|| format!("/etc/stead/{name}")));
+    table.finish();
+    let location = location?;
+    Some(OffsiteSpec {
+        by: by?,
+        password_file,
+        credentials_file: (!location.starts_with('/')).then_some(key_file),
+        location,
+    })
+}
+
+pub(crate) fn write_offsite(spec: &OffsiteSpec) -> String {
+    let mut lines = Lines::under("[offsite]");
+    lines.set("by", quoted(spec.by.as_str()));
+    lines.set_texts([
+        ("to", Some(&spec.location)),
+        ("password_file", Some(&spec.password_file)),
+        ("credentials_file", spec.credentials_file.as_ref()),
+    ]);
+    lines.0
 }
 
 /// The servers and the other locations.

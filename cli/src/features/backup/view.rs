@@ -9,11 +9,11 @@ use stead_proto::state::State;
 
 pub(crate) fn backups(agreement: &Agreement<'_>) -> Vec<Backup> {
     let Some(state) = agreement.state() else { return Vec::new() };
-    let on_servers = |name| {
-        let named = state.site.backups.get(name).into_iter().flat_map(|spec| &spec.servers);
-        named.map(move |node| backup(agreement, state, name, node.as_str()))
+    let on_servers = |name: Name| {
+        let named = state.site.servers_of_backup(&name).into_iter().flatten();
+        named.map(move |node| backup(agreement, state, &name, node.as_str()))
     };
-    state.site.backups.keys().flat_map(on_servers).collect()
+    state.site.backup_names().into_iter().flat_map(on_servers).collect()
 }
 
 /// What a node has reported recently.
@@ -33,6 +33,11 @@ pub(crate) fn snapshot(node: &str, snapshot: &backup::Snapshot) -> Snapshot {
         unix_ms: snapshot.unix_ms,
         bytes: snapshot.bytes,
     }
+}
+
+fn proven_by_others(agreement: &Agreement<'_>, state: &State, name: &Name, node: NodeId) -> Option<u64> {
+    let provers = state.backup_servers(name).into_iter();
+    provers.filter_map(|prover| backup_seen(agreement, prover, name)?.proven_of.get(&node).copied()).max()
 }
 
 fn backup(agreement: &Agreement<'_>, state: &State, name: &Name, node: &str) -> Backup {
@@ -57,7 +62,7 @@ fn backup(agreement: &Agreement<'_>, state: &State, name: &Name, node: &str) -> 
         step_bytes: seen.step_bytes,
         count: seen.snapshots,
         newest: seen.newest.map(|newest| snapshot(node, &newest)),
-        proven_unix_ms: seen.proven_unix_ms,
+        proven_unix_ms: seen.proven_unix_ms.or_else(|| proven_by_others(agreement, state, name, id?)),
         restorable_unix_ms: seen.restorable_unix_ms,
         problem: problem.map(|problem| format!("{node} {problem}")),
     }

@@ -89,11 +89,13 @@ fn of_endpoint(facts: &Facts<'_>, endpoint: &Name, spec: &EndpointSpec) -> Vec<F
         ];
     }
     let is_cold = state.site.is_cold(spec);
-    if is_cold {
+    if is_cold && !state.site.rehearses() {
         let text = format!(
             "The application of {endpoint} is stopped on the standbys, so only a drill shows that it works there."
         );
-        let remedy = format!("Run `stead drill {endpoint}` after each deployment.");
+        let remedy = format!(
+            "Run `stead drill {endpoint}` after each deployment, or add `rehearse = true` under [release]."
+        );
         found.push(Unchecked.finding(Kind::Pages, text).remedy(remedy));
     }
     for (node, status) in facts.statuses() {

@@ -2,7 +2,7 @@
 
 use super::json::{ReleaseState, Releases};
 use super::newer::{self, Loss};
-use super::{compare, text, view};
+use super::{compare, kept, text, view};
 use crate::agreement::{Agreement, Answers};
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::inspections;
@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use stead_proto::features::release::scope::Scope;
-use stead_proto::features::release::{Comparison, Progress, SyncRecord};
+use stead_proto::features::release::{Comparison, FOLLOW_SINCE, Progress, SyncRecord};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::report::serves;
@@ -36,14 +36,16 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(120);
 Shows how the servers differ in what [release] in site.toml names, and asks. Then they get exactly the release that was shown, one
 after another. A server whose services or pages fail with it goes back to its earlier release, and the sync ends.
 
-A rebuilt server gets the release of the last sync, so run it after each deployment, also if nothing differs.
+What `follow` under [release] names reaches the other servers without this command. For all else, run it after each deployment,
+also if nothing differs: a rebuilt server gets the release of the last sync.
 
 --yes alone does not overwrite or delete what may be newer on another server: the command refuses, and exits with 1. Add --from then.
 
 Examples:
   stead sync                  # from the holder
   stead sync --from web2      # you have deployed to a standby; the site moves there
-  stead sync --dry-run        # only show; exits with 3 if a server differs")]
+  stead sync --dry-run        # only show; exits with 3 if a server differs
+  stead sync --back           # the last deployment was a mistake")]
 pub(crate) struct SyncArgs {
     /// The server that has the right release [default: the holder]
     #[arg(long, value_name = "SERVER")]
@@ -51,6 +53,12 @@ pub(crate) struct SyncArgs {
     /// Show the differences, and change nothing
     #[arg(long, visible_alias = "check")]
     dry_run: bool,
+    /// List the releases that the servers keep
+    #[arg(long, conflicts_with_all = ["from", "dry_run", "back", "yes"])]
+    list: bool,
+    /// Give all servers a kept release [default: the one before the present one]
+    #[arg(long, value_name = "RELEASE", conflicts_with_all = ["from", "dry_run"])]
+    back: Option<Option<u64>>,
     /// Do not ask for confirmation
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
@@ -59,7 +67,7 @@ pub(crate) struct SyncArgs {
 impl SyncArgs {
     /// As with `--yes`.
     pub(crate) const fn confirmed(from: Option<Name>) -> Self {
-        Self { from, dry_run: false, yes: true }
+        Self { from, dry_run: false, list: false, back: None, yes: true }
     }
 }
 
@@ -79,6 +87,18 @@ impl Outcome for Releases {
     }
 }
 
+pub(crate) async fn run_and_print(session: &Session, args: &SyncArgs) -> Result<Exit, Failure> {
+    match args.back {
+        Some(number) => session.output.finish(&kept::go_back(session, number, args.yes).await?),
+        None if args.list => session.output.finish(&kept::all(session).await?),
+        None => session.output.finish(&run(session, args).await?),
+    }
+}
+
+pub(super) fn failure_of(releases: &Releases) -> Option<Failure> {
+    releases.has_failed.then(|| Failure::Failed(text::render(releases).trim_end().into()))
+}
+
 pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, Failure> {
     if !args.dry_run {
         session.submitter()?;
@@ -90,7 +110,7 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, 
     let comparisons = compare(session, &answers, state, from).await;
     let before = view::releases(state, from, &comparisons, &BTreeMap::new());
     let source = comparisons.get(&from).filter(|source| source.is_same());
-    let Some(source) = source.filter(|_| !args.dry_run && !is_done(&before)) else {
+    let Some(source) = source.filter(|_| !args.dry_run && !is_done(&agreement, state, &before)) else {
         return Ok(Releases { has_failed: !args.dry_run && source.is_none(), ..before });
     };
     check_source(&agreement, state, from, &before)?;
@@ -128,11 +148,10 @@ pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, 
     if !updates.is_empty() {
         order(session, Act::AcceptFiles { node: from, updates }, &answers, String::new()).await?;
     }
-    let act = Act::Sync { from, fingerprint: source.fingerprint };
-    let index = order(session, act, &session.ask().await, String::new()).await?.index;
-    let mut interruption = Interruption::catch_signals(session)?;
-    let ended = interruption.unless_received(finish(session, from, index)).await;
-    ended.unwrap_or_else(|| Err(goes_on("interrupted")))
+    // A server that comes back meanwhile may have newer work.
+    let on = comparisons.keys().copied().filter(|_| state.version >= FOLLOW_SINCE).collect();
+    let act = Act::Sync { from, fingerprint: source.fingerprint, on };
+    finish(session, from, order(session, act, &session.ask().await, String::new()).await?.index).await
 }
 
 fn source(state: &State, named: Option<&Name>) -> Result<(Scope, NodeId), Failure> {
@@ -241,7 +260,13 @@ fn question(
 }
 
 /// Waits for the sync with this log index, and returns how the servers differ afterwards.
-async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
+pub(super) async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
+    let mut interruption = Interruption::catch_signals(session)?;
+    let ended = interruption.unless_received(wait_and_compare(session, from, index)).await;
+    ended.unwrap_or_else(|| Err(goes_on("interrupted")))
+}
+
+async fn wait_and_compare(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
     let step = RefCell::new(String::from("waiting for the servers"));
     let (answers, sync) =
         progress::during_steps(|| step.borrow().clone(), follow(session, index, &step)).await?;
@@ -292,6 +317,16 @@ fn goes_on(why: &str) -> Failure {
     ))
 }
 
-fn is_done(releases: &Releases) -> bool {
-    releases.approved && releases.servers.iter().all(|server| server.state != ReleaseState::Differs)
+/// A sync also signs a release that has followed, and renews the servers' copies.
+fn is_done(agreement: &Agreement<'_>, state: &State, releases: &Releases) -> bool {
+    let lacks_copy = |node| {
+        agreement.recent_report_of(node).and_then(|it| it.release()).is_some_and(|seen| seen.own.lacks_copy)
+    };
+    let is_signed = state.releases.approved.is_some_and(|approved| approved.is_signed());
+    let lacks_records = state.site.follows() && state.releases.had.is_empty();
+    is_signed
+        && !lacks_records
+        && !state.trusted().any(lacks_copy)
+        && releases.approved
+        && releases.servers.iter().all(|server| server.state != ReleaseState::Differs)
 }

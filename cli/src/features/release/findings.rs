@@ -1,13 +1,15 @@
 //! Finds servers with another release, and a release that a rebuilt server would not get.
 
-use super::newer;
+use super::{newer, rehearsals};
 use crate::findings::{APPLY, Facts, PlannedAbsence};
 use crate::json::Severity::{Fault, Notice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind, Severity};
-use crate::words::{list, terminal_safe};
+use crate::words::{date, list, terminal_safe};
 use stead_proto::features::release::listing::Difference;
+use stead_proto::features::release::rehearsal::Verdict;
 use stead_proto::features::release::{Comparison, PART};
 use stead_proto::id::{Digest, NodeId};
+use stead_proto::incident::IncidentKind;
 use stead_proto::site::Site;
 use stead_proto::state::State;
 
@@ -29,12 +31,19 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     if let Some(absence) = facts.absence
-        && state.site.rebuild.is_some()
+        && (state.site.rebuild.is_some() || state.site.follows())
         && !found.iter().any(|finding| finding.severity.fails_away())
     {
         let present = absence.comparisons.get(&reference).map(|comparison| comparison.fingerprint);
         found.extend(for_rebuild(state, present));
     }
+    found.extend(
+        facts.of_incidents(Fault, Kind::Release, |kind| matches!(kind, IncidentKind::OlderRelease(_))),
+    );
+    found.extend(without_copy(facts));
+    found.extend(
+        rehearsals::of(facts.agreement).iter().map(|standby| rehearsal(facts, standby).on(&standby.name)),
+    );
     let mut parts = facts.statuses().flat_map(|(_, status)| &status.rungs);
     if let Some(part) = parts.find(|part| part.part == PART) {
         let text = format!("In the release, {}.", terminal_safe(&part.cost));
@@ -48,13 +57,13 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 fn reported(facts: &Facts<'_>, node: NodeId) -> Option<Finding> {
     let seen = facts.agreement.recent_report_of(node)?.release()?;
     let severity = if seen.needs_operator() { Fault } else { Notice };
-    difference(facts.state, node, seen.comparison.as_ref()?, severity)
+    difference(facts, node, seen.comparison.as_ref()?, severity)
 }
 
 /// Before an absence, a difference counts however new it is.
 fn compared_now(facts: &Facts<'_>, absence: &PlannedAbsence, node: NodeId) -> Option<Finding> {
     if let Some(comparison) = absence.comparisons.get(&node) {
-        return difference(facts.state, node, comparison, Risk);
+        return difference(facts, node, comparison, Risk);
     }
     // A server that does not answer at all is a fault.
     facts.agreement.status_of(node)?;
@@ -65,11 +74,27 @@ fn compared_now(facts: &Facts<'_>, absence: &PlannedAbsence, node: NodeId) -> Op
     )
 }
 
-fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Severity) -> Option<Finding> {
+fn difference(
+    facts: &Facts<'_>,
+    node: NodeId,
+    comparison: &Comparison,
+    severity: Severity,
+) -> Option<Finding> {
+    let state = facts.state;
     let (name, other) = (state.name_of(node), state.name_of(comparison.other));
-    let what = comparison.describe(&other)?;
+    let mut text = format!("{name} {}.", comparison.describe(&other)?);
+    let reports = [comparison.other, node].map(|it| facts.agreement.recent_report_of(it));
+    let changes = Vec::from_iter(State::changes_among(reports).filter(|_| comparison.problem.is_none()));
+    for (changed, change) in &changes {
+        text += &format!(" {} has changed since {}.", state.name_of(*changed), date(change.since_unix_ms));
+        text.extend(state.why_change_waits(*changed, change).map(|why| format!(" {why}.")));
+    }
     let remedy = if comparison.problem.is_some() {
         "Then run `stead sync`.".into()
+    } else if changes.iter().any(|(changed, _)| *changed == node) {
+        newer::choice(&name, &other)
+    } else if state.site.follows() && changes.iter().any(|(_, change)| change.waits.is_none()) {
+        "It follows by itself in a moment.".into()
     } else if may_be_data(&state.site, comparison) {
         let advice = newer::advice(state, node, comparison);
         format!(
@@ -78,7 +103,44 @@ fn difference(state: &State, node: NodeId, comparison: &Comparison, severity: Se
     } else {
         newer::advice(state, node, comparison)
     };
-    Some(severity.finding(Kind::Release, format!("{name} {what}.")).remedy(remedy).on(&name))
+    Some(severity.finding(Kind::Release, text).remedy(remedy).on(&name))
+}
+
+/// Only a rehearsal of the release that `away` has just compared counts for it.
+fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
+    let name = &standby.name;
+    let reported =
+        facts.agreement.recent_report_of(standby.node).and_then(|it| it.release()?.comparison.as_ref());
+    let compared = facts.absence.and_then(|absence| absence.comparisons.get(&standby.node));
+    let is_current = compared.is_none_or(|now| reported.is_some_and(|it| it.fingerprint == now.fingerprint));
+    match &standby.verdict {
+        Verdict::Passed(at) if is_current => {
+            let text = format!(
+                "{name} has passed a rehearsal of this release on {}, without a network and without a write.",
+                date(*at)
+            );
+            Unchecked.finding(Kind::Failover, text).remedy("Only `stead drill` moves the real site.")
+        }
+        Verdict::Failed { why, is_lasting } => {
+            let text = format!("{name} has failed its rehearsal: {why}.");
+            if *is_lasting { Fault } else { Risk }
+                .finding(Kind::Failover, text)
+                .remedy(rehearsals::remedy(name))
+        }
+        Verdict::Passed(_) | Verdict::Due => {
+            let cause = standby.obstacle.map(|why| format!(" It {why}.")).unwrap_or_default();
+            Risk.finding(Kind::Failover, format!("{name} has not rehearsed this release yet.{cause}"))
+                .remedy("Run `stead rehearse`.")
+        }
+    }
+}
+
+fn without_copy(facts: &Facts<'_>) -> Option<Finding> {
+    let lacking =
+        facts.statuses().filter(|(_, status)| status.own.release().is_some_and(|seen| seen.own.lacks_copy));
+    let names = Vec::from_iter(lacking.map(|(node, _)| facts.state.name_of(node)));
+    let text = format!("The copy of the approved release on {} is incomplete.", list(&names));
+    (!names.is_empty()).then(|| Risk.finding(Kind::Release, text).remedy("Run `stead sync`.").on_all(names))
 }
 
 /// Whether a later `stead protect` could find data among these differences.
@@ -123,7 +185,7 @@ mod tests {
         let (from, other, fingerprint) = (NodeId(1), NodeId(2), Digest::default());
         let comparisons = [from, other].map(|node| (node, Comparison::default())).into();
         let mut after = |endings| {
-            let sync = SyncRecord { index: 7, from, fingerprint, turn: None, endings };
+            let sync = SyncRecord { turn: None, endings, ..SyncRecord::new(7, from, fingerprint) };
             (state.releases.approved, state.releases.sync) = (sync.stored(), Some(sync));
             let finding = for_rebuild(&state, Some(fingerprint)).map(|finding| finding.text);
             (releases(&state, from, &comparisons, &[].into()).approved, finding)

@@ -5,8 +5,14 @@ pub(crate) mod findings;
 #[cfg(target_os = "linux")]
 pub(crate) mod install;
 mod json;
+pub(crate) mod kept;
 mod newer;
+pub(crate) mod page_comparison;
+pub(crate) mod rehearsals;
+#[cfg(target_os = "linux")]
+pub(crate) mod run_rehearsal;
 pub(crate) mod section;
+pub(crate) mod settling;
 mod text;
 mod view;
 
@@ -28,7 +34,7 @@ const COMPARE_WITHIN: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Empty if the site has no release.
-pub(crate) async fn compare_with_holder(session: &Session) -> BTreeMap<NodeId, Comparison> {
+async fn compare_with_holder(session: &Session) -> BTreeMap<NodeId, Comparison> {
     let answers = session.ask().await;
     let state = Agreement::of(&answers).state();
     match state.and_then(|state| Some((state, state.release_reference()?))) {

@@ -124,8 +124,7 @@ mod tests {
         let mut endings =
             std::collections::BTreeMap::from_iter(servers.iter().map(|node| (*node, Ending::Same)));
         endings.insert(servers[0], Ending::Stored(Blob { digest: [7; 32], bytes: 7 }));
-        let sync =
-            SyncRecord { index: 7, from: servers[0], fingerprint: [APPROVED; 32], turn: None, endings };
+        let sync = SyncRecord { turn: None, endings, ..SyncRecord::new(7, servers[0], [APPROVED; 32]) };
         state.site.release = Some(Box::default());
         (state.releases.approved, state.releases.sync) = (sync.stored(), Some(sync));
         state

@@ -151,6 +151,9 @@ impl SiteFile {
                 site.backups.insert(name, spec);
             }
         }
+        if let Some(table) = root.get("offsite").and_then(|value| value.table()) {
+            site.offsite = backup::section::read_offsite(&table).map(Box::new);
+        }
         if let Some(table) = root.get("charter").and_then(|value| value.table()) {
             site.charter = charter::read(table);
         }
@@ -233,6 +236,7 @@ impl SiteFile {
                     .map(|node| ("tokens.addresses".into(), node)),
             )
             .chain(self.site.rebuild.iter().map(|policy| ("rebuild.by".into(), &policy.by)))
+            .chain(self.site.offsite.iter().map(|offsite| ("offsite.by".into(), &offsite.by)))
             .chain(rebuilt.map(|node| (format!("rebuild.for.{node}"), node)))
             .chain(data.flat_map(|(key, nodes)| nodes.iter().map(move |node| (key.clone(), node))))
             .filter(|(_, node)| !nodes.contains(node))

@@ -20,6 +20,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.databases.iter().map(|(name, spec)| database::section::write(name, spec)));
     sections.extend(site.files.iter().map(|(name, spec)| files::section::write(name, spec)));
     sections.extend(site.backups.iter().map(|(name, spec)| backup::section::write(name, spec)));
+    sections.extend(site.offsite.as_deref().map(backup::section::write_offsite));
     sections.extend([charter::write(&site.charter), guard::write(&site.guard), watch::write(&site.watch)]);
     sections.extend(site.firewall.as_ref().map(firewall::section::write));
     sections.extend(integrity::section::write(&site.integrity));

@@ -11,6 +11,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::incident_text::IncidentText;
 use stead_proto::limits::DAY_MS;
 use stead_proto::roster::{OperatorRole, Standing};
+use stead_proto::state::State;
 use stead_proto::what_if::SimulatedMesh;
 
 const DRILL_AGE_MS_MAX: u64 = 90 * DAY_MS;
@@ -20,6 +21,13 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = services(facts);
     found.extend(servers(facts));
     found.extend(facts.state.site.endpoints.keys().filter_map(|name| failover(facts, absence, name)));
+    let site = &facts.state.site;
+    // With `[rebuild]`, that says so.
+    if !absence.is_started && site.rebuild.is_none() && (site.follows() || !site.databases.is_empty()) {
+        let text = "Until an absence has begun, the mesh leaves some answers to a break-in to you.";
+        let remedy = format!("Run `stead away {} --start` when you leave.", absence.until.typed);
+        found.push(Advice.finding(Kind::Isolation, text).remedy(remedy));
+    }
     if facts.state.operators.values().filter(|operator| operator.role >= OperatorRole::Caretaker).count() < 2
     {
         let remedy = "Add a second operator: `stead operator add NAME --role caretaker --out DIR`.";
@@ -90,9 +98,19 @@ fn failover(facts: &Facts<'_>, absence: &PlannedAbsence, name: &Name) -> Option<
         (None, Some(at)) if at.saturating_add(DRILL_AGE_MS_MAX) < absence.now_unix_ms => {
             format!("The failover of {name} was last tested on {}.", day(at))
         }
+        (None, Some(at)) if released_at(facts.state, name).is_some_and(|released| at < released) => {
+            format!("The failover of {name} was last tested with an earlier release.")
+        }
         (None, Some(_)) => return None,
     };
     Some(Risk.finding(Kind::Failover, text).remedy(format!("Run `stead drill {name}`.")).about(name.as_str()))
+}
+
+/// The time of the approved release, if nothing but a drill tries it on a standby.
+fn released_at(state: &State, endpoint: &Name) -> Option<u64> {
+    let is_untried = state.site.is_cold(state.site.endpoints.get(endpoint)?) && !state.site.rehearses();
+    let approved = state.releases.kept.iter().find(|kept| Some(kept.release) == state.releases.approved);
+    approved.filter(|_| is_untried).map(|kept| kept.unix_ms)
 }
 
 fn services(facts: &Facts<'_>) -> Vec<Finding> {

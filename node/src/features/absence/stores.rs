@@ -58,6 +58,9 @@ fn find(root: &Path, mirrors: &[Mirrored<'_>]) -> Vec<Store> {
     let mut stores = BTreeSet::new();
     for process in entries(&root.join("proc")) {
         let Ok(group) = fs::read_to_string(process.join("cgroup")) else { continue };
+        if group.contains("/stead-rehearsal.service/") {
+            continue;
+        }
         let last = group.trim_end().rsplit('/').next().unwrap_or_default();
         let unit = Some(last).filter(|last| last.ends_with(".service"));
         let is_in_container =

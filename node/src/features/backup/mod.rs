@@ -9,6 +9,7 @@
 
 mod error;
 mod job;
+mod offsite;
 mod program;
 mod recovery;
 mod repository;
@@ -25,8 +26,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stead_proto::features::backup::Snapshot;
+use stead_proto::features::backup::offsite::{NAME, OffsiteSpec};
 use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::id::Name;
+use stead_proto::state::State;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -49,8 +52,26 @@ pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Aske
     let shared = Shared { call, catalog, turn: Arc::default() };
     tokio::join!(
         transfer::serve(context.me, context.data_dir.to_path_buf(), context.states.clone(), asked),
+        keep_offsite_job(context.clone(), shared.clone()),
         keep_jobs(context, shared)
     );
+}
+
+async fn keep_offsite_job(mut context: Context, shared: Shared) {
+    let (me, name): (_, Name) = (context.me, NAME.parse().expect("it is a valid name"));
+    let wanted =
+        |state: &State| state.site.offsite.clone().filter(|_| state.backup_servers(&name).contains(&me));
+    loop {
+        let Some(spec) = wanted(&*context.state_where(|state| wanted(state).is_some()).await) else {
+            continue;
+        };
+        let job = offsite::Job::new(context.clone(), shared.clone(), name.clone(), OffsiteSpec::clone(&spec));
+        tokio::select! {
+            () = Box::pin(job.run()) => {}
+            _ = context.state_where(|state| wanted(state).as_ref() != Some(&spec)) => {}
+        }
+        shared.catalog.send_modify(|all| drop(all.remove(&name)));
+    }
 }
 
 /// A job ends with its settings. Its repository stays.

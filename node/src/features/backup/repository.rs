@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use stead_proto::features::backup::offsite::key_variables;
 use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::features::backup::{Archive, Piece, Snapshot};
 use stead_proto::features::database::Position;
@@ -18,7 +19,7 @@ use zeroize::Zeroizing;
 
 use super::error::Error;
 use super::program::Program;
-use crate::api::{setting, unix_ms};
+use crate::api::unix_ms;
 
 const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
@@ -28,7 +29,7 @@ const LOG: &str = "log";
 const PIECE_FILE: &str = "data.tar";
 /// Each night reads another random part, so all data is read within weeks.
 const CHECK: [&str; 2] = ["check", "--read-data-subset=15%"];
-const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"];
+const SHORT_ID_BYTES: usize = 8;
 
 #[derive(Debug)]
 pub struct Repository {
@@ -36,7 +37,7 @@ pub struct Repository {
     pub(super) directory: PathBuf,
     spec: BackupSpec,
     /// The name of the only file in each snapshot.
-    file: &'static str,
+    pub(super) file: &'static str,
 }
 
 /// All snapshots of a repository.
@@ -53,10 +54,10 @@ pub struct Listing {
 
 /// An item of `restic snapshots --json`.
 #[derive(Deserialize)]
-struct Listed {
-    short_id: String,
-    time: String,
-    tags: Option<Vec<String>>,
+pub(super) struct Listed {
+    pub(super) short_id: String,
+    pub(super) time: String,
+    pub(super) tags: Option<Vec<String>>,
 }
 
 impl Repository {
@@ -166,9 +167,7 @@ impl Repository {
             self.spec.credentials_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
         let run = async |verb: &str, arguments: &[String]| {
             let mut restic = self.restic(Path::new(&format!("{location}/{below}")))?;
-            restic.arg(verb).args(arguments).arg("--from-repo").arg(self.path());
-            restic.args(["--from-password-file", &self.spec.password_file]);
-            restic.envs(CREDENTIALS.into_iter().filter_map(|key| Some((key, setting(&credentials, key)?))));
+            self.as_source(restic.arg(verb).args(arguments)).envs(key_variables(&credentials));
             Program::start(&mut restic)?.finish().await.map(drop)
         };
         let Err(error) = run("copy", ids).await else { return Ok(()) };
@@ -176,6 +175,11 @@ impl Repository {
             Ok(()) => run("copy", ids).await,
             Err(_) => Err(error),
         }
+    }
+
+    /// Makes it the repository from which `restic copy` reads.
+    pub(super) fn as_source<'c>(&self, restic: &'c mut Command) -> &'c mut Command {
+        restic.arg("--from-repo").arg(self.path()).args(["--from-password-file", &self.spec.password_file])
     }
 
     fn print(&self, id: &str, file: &str) -> Result<Program, Error> {
@@ -189,14 +193,7 @@ impl Repository {
     }
 
     async fn tag(&self, writer: Program, tags: &str) -> Result<(), Error> {
-        #[derive(Deserialize)]
-        struct Summary {
-            snapshot_id: String,
-        }
-        let output = writer.finish().await?;
-        let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        let Summary { snapshot_id } = serde_json::from_slice(last)?;
-        self.run(&["tag", "--set", tags, &snapshot_id]).await.map(drop)
+        self.run(&["tag", "--set", tags, &stored_id(writer).await?]).await.map(drop)
     }
 
     async fn forget(&self, ids: &[String]) -> Result<(), Error> {
@@ -211,18 +208,35 @@ impl Repository {
     }
 
     fn restic(&self, repository: &Path) -> Result<Command, Error> {
-        read_secret(&self.spec.password_file)?;
         let mut restic = Command::new("restic");
-        restic.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path))).current_dir("/");
-        // Its temporary files belong on the disk whose room is watched, and it gets one processor.
-        restic.env("TMPDIR", &self.directory).env("GOMAXPROCS", "1");
-        restic.args(["--no-cache", "--password-file", &self.spec.password_file, "--repo"]).arg(repository);
+        configure(&mut restic, &self.spec.password_file, &self.directory)?;
+        restic.args(["--no-cache", "--repo"]).arg(repository);
         Ok(restic)
     }
 }
 
+pub(super) fn configure(restic: &mut Command, password_file: &str, directory: &Path) -> Result<(), Error> {
+    read_secret(password_file)?;
+    restic.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path))).current_dir("/");
+    // Its temporary files belong on the disk whose room is watched, and it gets one processor.
+    restic.env("TMPDIR", directory).env("GOMAXPROCS", "1").args(["--password-file", password_file]);
+    Ok(())
+}
+
+/// Ends the input of `restic backup --json`, and returns the short ID of its snapshot.
+pub(super) async fn stored_id(writer: Program) -> Result<String, Error> {
+    #[derive(Deserialize)]
+    struct Summary {
+        snapshot_id: String,
+    }
+    let output = writer.finish().await?;
+    let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+    let Summary { snapshot_id } = serde_json::from_slice(last)?;
+    Ok(snapshot_id.chars().take(SHORT_ID_BYTES).collect())
+}
+
 /// A dump can run programs during its proof, so they must not be able to read this.
-fn read_secret(path: &str) -> Result<Zeroizing<String>, Error> {
+pub(super) fn read_secret(path: &str) -> Result<Zeroizing<String>, Error> {
     if fs::metadata(path).map_err(Error::at(path))?.mode() & 0o077 != 0 {
         return Err(Error::OpenSecret(path.into()));
     }
@@ -262,7 +276,7 @@ fn parse_listing(json: &[u8]) -> Result<Listing, Error> {
 }
 
 impl Listed {
-    fn as_complete(&self) -> Option<Snapshot> {
+    pub(super) fn as_complete(&self) -> Option<Snapshot> {
         self.tag(COMPLETE).filter(|rest| rest.is_empty())?;
         Some(Snapshot {
             id: self.short_id.clone(),
@@ -289,7 +303,7 @@ impl Listed {
     }
 
     /// The rest of the tag that begins so.
-    fn tag(&self, start: &str) -> Option<&str> {
+    pub(super) fn tag(&self, start: &str) -> Option<&str> {
         self.tags.iter().flatten().find_map(|tag| tag.strip_prefix(start))
     }
 }

@@ -11,16 +11,19 @@ use std::time::Duration;
 use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
 use serde::{Deserialize, Serialize};
 use stead_proto::codec::{self, versions::is_default};
-use stead_proto::features::backup::Fetch;
+use stead_proto::features::backup::{Fetch, newest};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::bounded_text;
 use stead_proto::state::State;
+use tokio::process::Command;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
 
 use super::error::Error;
 use super::program::{CHUNK_BYTES, Program};
+use super::repository::Repository;
+use crate::base::{clock, program::own_path};
 use crate::transport::Reply;
 use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
 
@@ -40,6 +43,21 @@ struct Read {
     chunk: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     fetch: Fetch,
+    #[serde(default, skip_serializing_if = "is_default")]
+    part: Part,
+}
+
+/// What a dump is made of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Part {
+    #[default]
+    Data,
+    /// The source's own newest snapshot, for a proof.
+    Stored,
+    /// These three are for the offsite backup. `stead export-site` prints them.
+    Description,
+    Code,
+    Images,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,12 +118,44 @@ impl Dump {
             .map(|program| Self::Local { program, _lock: lock })
     }
 
+    pub(super) async fn local_part(
+        state: &State,
+        data_dir: &Path,
+        backup: &Name,
+        part: Part,
+    ) -> Result<Self, Error> {
+        let word = match part {
+            Part::Data => return Self::local(state, data_dir, backup, Fetch::Dump).await,
+            Part::Stored => return Self::stored(state, backup).await,
+            Part::Description => "description",
+            Part::Code => "code",
+            Part::Images => "images",
+        };
+        let mut command = Command::new(own_path()?);
+        let mut program = Program::start(command.args(["export-site", word]).env_remove("NOTIFY_SOCKET"))?;
+        program.write(&codec::encode(&state.site, usize::MAX).map_err(std::io::Error::other)?).await?;
+        program.end_input();
+        Ok(Self::of(program))
+    }
+
+    async fn stored(state: &State, backup: &Name) -> Result<Self, Error> {
+        let none = || Error::Refused("it has no snapshot".into());
+        let repository =
+            Repository::of(&state.site, backup, state.site.backups.get(backup).ok_or_else(none)?);
+        let listing = repository.list().await?;
+        repository.read(newest(&listing.complete, clock::unix_ms()).ok_or_else(none)?).map(Self::of)
+    }
+
+    pub(super) const fn of(program: Program) -> Self {
+        Self::Local { program, _lock: None }
+    }
+
     pub(super) fn remote(call: Call, from: NodeId, backup: &Name, fetch: Fetch) -> Self {
-        Self::Remote(Remote {
-            call,
-            from,
-            next: Read { backup: backup.clone(), dump: crate::base::random::number(), chunk: 0, fetch },
-        })
+        Self::Remote(Remote { call, from, next: Read { fetch, ..Read::first(backup, Part::Data) } })
+    }
+
+    pub(super) fn part(call: Call, from: NodeId, backup: &Name, part: Part) -> Self {
+        Self::Remote(Remote { call, from, next: Read::first(backup, part) })
     }
 
     /// `None` once the dump is complete. The caller sets the deadline.
@@ -113,6 +163,18 @@ impl Dump {
         match self {
             Self::Local { program, .. } => program.read().await,
             Self::Remote(remote) => remote.read().await,
+        }
+    }
+}
+
+impl Read {
+    fn first(backup: &Name, part: Part) -> Self {
+        Self {
+            backup: backup.clone(),
+            dump: crate::base::random::number(),
+            chunk: 0,
+            fetch: Fetch::Dump,
+            part,
         }
     }
 }
@@ -152,16 +214,23 @@ pub(super) async fn serve(
     let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
     while let Some((peer, frame, reply)) = asked.recv().await {
         while tasks.try_join_next().is_some() {}
-        let Ok(Read { backup, dump, chunk, fetch }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
+        let Ok(Read { backup, dump, chunk, fetch, part }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
             continue;
         };
         let state = states.borrow().clone();
         let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
-        if !state.backup_servers(&backup).contains(&peer) {
+        let (may_read, is_source) = match part {
+            Part::Data => (true, state.backup_sources(&backup, peer).contains(&me)),
+            Part::Stored => (state.backups_proven_by(&backup, peer).contains(&me), true),
+            Part::Description | Part::Code | Part::Images => {
+                (!state.site.backups.contains_key(&backup), state.has_release(me))
+            }
+        };
+        if !may_read || !state.backup_servers(&backup).contains(&peer) {
             reply.send(failed("the site does not let this server read this data"));
             continue;
         }
-        if is_new && (chunk > 0 || !state.backup_sources(&backup, peer).contains(&me)) {
+        if is_new && (chunk > 0 || !is_source) {
             reply.send(failed("its agent has restarted, or its copy is not current"));
             continue;
         }
@@ -169,7 +238,12 @@ pub(super) async fn serve(
             let (reads, receiver) = mpsc::channel(1);
             let data_dir = data_dir.clone();
             let task = tasks.spawn(async move {
-                send(Dump::local(&state, &data_dir, &backup, fetch).await, receiver).await
+                let dump = if part == Part::Data {
+                    Dump::local(&state, &data_dir, &backup, fetch).await
+                } else {
+                    Dump::local_part(&state, &data_dir, &backup, part).await
+                };
+                send(dump, receiver).await
             });
             all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
         }
@@ -227,7 +301,6 @@ mod tests {
     use crate::transport::CallError;
     use futures_util::FutureExt as _;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use tokio::process::Command;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_dump_arrives_whole_although_an_answer_is_lost() {
@@ -253,7 +326,9 @@ mod tests {
     /// Nodes of two releases exchange them.
     #[test]
     fn the_frames_stay_what_they_are() {
-        let read = |fetch| encode(&Read { backup: "m".parse().unwrap(), dump: 7, chunk: 2, fetch });
+        let read = |fetch| {
+            encode(&Read { backup: "m".parse().unwrap(), dump: 7, chunk: 2, fetch, part: Part::Data })
+        };
         let chunks = [Chunk::Data(vec![9]), Chunk::NotYet, Chunk::End, Chunk::Failed("f".into())]
             .map(|chunk| encode(&chunk));
         assert_eq!(
@@ -266,11 +341,7 @@ mod tests {
     /// Serves the output of a script, and loses the answer to the call with this number.
     fn source(script: &str, lost: Option<usize>) -> Call {
         let (reads, receiver) = mpsc::channel(1);
-        tokio::spawn(send(
-            Program::start(Command::new("sh").args(["-c", script]))
-                .map(|program| Dump::Local { program, _lock: None }),
-            receiver,
-        ));
+        tokio::spawn(send(Program::start(Command::new("sh").args(["-c", script])).map(Dump::of), receiver));
         let calls = AtomicUsize::new(0);
         Arc::new(move |_, frame| {
             let (read, (reply, answer)) =

@@ -37,6 +37,12 @@ pub enum Error {
     Peer { node: String, why: String },
     #[error("the source has sent something else than what you have confirmed. Inspect it")]
     Foreign,
+    #[error(
+        "{0} needs your signature. Unless stead is being upgraded, the source has lied about that: inspect it"
+    )]
+    Unsigned(String),
+    #[error("it has a change of its own, which stead does not overwrite by itself")]
+    OwnChange,
     #[error("the listing is unreadable: {0}")]
     Codec(#[from] CodecError),
     #[error(transparent)]

@@ -11,7 +11,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use stead_proto::features::release::Stored;
 use stead_proto::features::release::listing::{Blob, Listing, Unit};
-use stead_proto::features::release::scope::Scope;
 use stead_proto::features::release::steps;
 use stead_proto::site::Site;
 use tokio::process::Command;
@@ -58,6 +57,19 @@ impl Installation {
     pub(super) fn keep(store: &Store) -> Result<(), Error> {
         store.remove(INSTALLATION)
     }
+
+    /// Each deployment would otherwise leave its images on the standby for ever. The store still has the kept ones.
+    pub(super) async fn remove_replaced_images(store: &Store) -> Result<(), Error> {
+        for id in store
+            .read::<Journal>(JOURNAL)?
+            .into_iter()
+            .flat_map(|journal| journal.images.into_values())
+            .flatten()
+        {
+            system::remove_image_without_name(&id).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Runs [`install`] or [`undo`] in a unit of its own.
@@ -83,8 +95,7 @@ pub(super) async fn start(store: &Store, undoes: bool) -> Result<(), Error> {
 pub async fn install(directory: &Path) -> Result<(), Error> {
     let (store, _lock) = lock(directory)?;
     let Some(Installation { site, release }) = Installation::unfinished(&store)? else { return Ok(()) };
-    let wanted = store.listing(release.listing)?;
-    let scope = Scope::of(&site).filter(|scope| release.permits(scope, &wanted)).ok_or(Error::Foreign)?;
+    let (scope, wanted) = store.permitted_listing(&site, release)?;
     // Packages bring accounts, units and files of their own.
     system::install_packages(&wanted.packages).await?;
     let accounts = add_accounts(&wanted).await?;

@@ -9,8 +9,10 @@ mod definitions;
 mod error;
 mod image_archive;
 pub mod installer;
+mod own;
 mod peers;
 mod pruned;
+pub mod rehearsal;
 mod scan;
 mod scans;
 mod store;
@@ -20,6 +22,7 @@ mod system;
 #[cfg(test)]
 mod tests;
 mod unfinished;
+mod unsigned;
 
 use stead_proto::id::NodeId;
 use tokio::sync::mpsc;
@@ -48,6 +51,8 @@ pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Aske
         Box::pin(compare::run(&server, &requests)),
         Box::pin(sync::run(&server)),
         Box::pin(pruned::run(&server)),
+        Box::pin(own::run(&server)),
+        Box::pin(rehearsal::run(&server)),
     );
 }
 

@@ -58,10 +58,7 @@ async fn restore(store: &Store, state: &State, me: NodeId) -> Result<(), Error> 
     if scope.spec.reload.is_none() && !scope.has(DIRECTORY.as_bytes()) {
         return Ok(());
     }
-    let wanted = store.listing(release.listing)?;
-    if !release.permits(&scope, &wanted) {
-        return Err(Error::Foreign);
-    }
+    let (_, wanted) = store.permitted_listing(&state.site, release)?;
     load_missing_images(store, &wanted).await?;
     for name in known.difference(&networks) {
         system::run("docker", ["network", "create", "--", name]).await?;

@@ -68,6 +68,11 @@ impl Scans {
         self.of_peers.wait(peer, within, async move { scans.fresh().await }).await
     }
 
+    /// It changes with each scan.
+    pub(super) fn watch(&self) -> watch::Receiver<Option<(u64, Scan)>> {
+        self.done.subscribe()
+    }
+
     pub(super) fn last(&self) -> Option<Scan> {
         self.done.borrow().clone().map(|(_, scan)| scan)
     }

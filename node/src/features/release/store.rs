@@ -3,9 +3,11 @@
 //! | name | content |
 //! |---|---|
 //! | `salt` | that of this server's listings |
-//! | `blobs/DIGEST` | listings, files and images: those of the approved release, or else of the last one, and of a sync under way |
+//! | `blobs/DIGEST` | listings, files and images: those of the kept releases, or else of the last one, and of a sync under way |
 //! | `saved-images` | the blob that this server has made of each image, by name and ID |
 //! | `networks` | those of Docker that a standby makes again after a prune |
+//! | `change` | since when this server differs from the release of its last sync |
+//! | `rehearsals`, `rehearsal`, `rehearsal-failure` | the last result, and the order and the failure of the last rehearsal |
 //! | `installation`, `journal` | exist while a release is installed and tested |
 //! | `staging/replaced` | what the last sync has replaced, under its whole path |
 //!
@@ -25,8 +27,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stead_proto::codec;
 use stead_proto::features::release::listing::{Blob, Listing};
+use stead_proto::features::release::scope::Scope;
+use stead_proto::features::release::{Basis, Stored};
 use stead_proto::id::Digest;
 use stead_proto::limits::LISTING_BYTES_MAX;
+use stead_proto::site::Site;
 
 use super::{Error, image_archive, system};
 use crate::base::text::hex;
@@ -90,11 +95,39 @@ impl Store {
         Ok(codec::decode(&bytes, LISTING_BYTES_MAX)?)
     }
 
-    /// Those that it lacks. Fails unless there is room for them.
-    pub(super) fn reserve(&self, mut blobs: BTreeSet<Blob>) -> Result<BTreeSet<Blob>, Error> {
+    /// The listing of a release, if this server may install that.
+    pub(super) fn permitted_listing(&self, site: &Site, release: Stored) -> Result<(Scope, Listing), Error> {
+        let wanted = self.listing(release.listing)?;
+        let scope = Scope::of(site).filter(|scope| release.permits(scope, &wanted)).ok_or(Error::Foreign)?;
+        if !release.is_signed() {
+            let follow = site.release.as_ref().and_then(|spec| spec.follow.clone()).unwrap_or_default();
+            if let Some(what) =
+                super::unsigned::objection(&scope, &follow, &self.signed_listing(release)?, &wanted)
+            {
+                return Err(Error::Unsigned(what));
+            }
+        }
+        Ok((scope, wanted))
+    }
+
+    /// That of the release itself, or of its basis.
+    pub(super) fn signed_listing(&self, release: Stored) -> Result<Listing, Error> {
+        let Basis { fingerprint, listing } = release.signed();
+        Some(self.listing(listing)?)
+            .filter(|signed| signed.fingerprint() == fingerprint)
+            .ok_or(Error::Foreign)
+    }
+
+    pub(super) fn lacking(&self, mut blobs: BTreeSet<Blob>) -> BTreeSet<Blob> {
         // After a loss of power, a blob may be shorter.
         blobs
             .retain(|blob| !self.path_of(&blob.digest).metadata().is_ok_and(|file| file.len() == blob.bytes));
+        blobs
+    }
+
+    /// Those that it lacks. Fails unless there is room for them.
+    pub(super) fn reserve(&self, blobs: BTreeSet<Blob>) -> Result<BTreeSet<Blob>, Error> {
+        let blobs = self.lacking(blobs);
         self.ensure_room(blobs.iter().map(|blob| blob.bytes.next_multiple_of(BLOCK_BYTES)).sum())?;
         Ok(blobs)
     }
@@ -109,12 +142,7 @@ impl Store {
         fs::rename(&partial, self.path_of(&blob.digest)).map_err(Error::at(self.blobs()))
     }
 
-    /// Takes those of `lacking` that are files of this server, and have not changed since they were listed.
-    pub(super) fn add_own(&self, own: &Listing, lacking: &mut BTreeSet<Blob>) -> Result<(), Error> {
-        self.add_files("", own, lacking)
-    }
-
-    /// Takes those of `lacking` that lie below `top`, under the paths of this listing.
+    /// Takes those of `lacking` that lie below `top`, under the paths of this listing. For this server's own files, `top` is empty.
     pub(super) fn add_files(
         &self,
         top: &str,
@@ -152,7 +180,7 @@ impl Store {
     /// Copies this server's release, and returns the listing of the copy.
     pub(super) async fn add_release(&self, mut own: Listing) -> Result<Blob, Error> {
         let mut lacking = self.reserve(own.blobs())?;
-        self.add_own(&own, &mut lacking)?;
+        self.add_files("", &own, &mut lacking)?;
         if !lacking.is_empty() {
             return Err(Error::Changed);
         }
@@ -206,10 +234,14 @@ impl Store {
             .map_err(Error::at(self.blobs()))
     }
 
-    /// Deletes all that does not belong to this listing.
-    pub(super) fn keep_only(&self, listing: Option<Blob>) {
-        let content = listing.and_then(|listing| self.listing(listing).ok()).unwrap_or_default().blobs();
-        let kept = BTreeSet::from_iter(content.iter().chain(&listing).map(|blob| self.path_of(&blob.digest)));
+    /// Deletes all that does not belong to these releases. Of a basis, only the listing is needed.
+    pub(super) fn keep_only(&self, releases: &[Stored]) {
+        let mut kept = BTreeSet::new();
+        for release in releases {
+            let content = self.listing(release.listing).unwrap_or_default().blobs();
+            let blobs = content.into_iter().chain([release.listing, release.signed().listing]);
+            kept.extend(blobs.map(|blob| self.path_of(&blob.digest)));
+        }
         for path in fs::read_dir(self.blobs()).into_iter().flatten().flatten().map(|entry| entry.path()) {
             if !kept.contains(&path) {
                 // What stays only takes room.

@@ -4,10 +4,11 @@
 //! interrupted. Only a rebuilt server keeps a failing release: it has no other, and its database may be yet to come.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
 use std::time::Duration;
 
 use stead_proto::features::release::listing::Blob;
-use stead_proto::features::release::scope::Scope;
 use stead_proto::features::release::verdict::Evidence;
 use stead_proto::features::release::{Duty, Ending, Progress, Stored};
 use stead_proto::id::{Digest, NodeId};
@@ -51,9 +52,10 @@ pub(super) async fn run(server: &Server) {
     loop {
         let applied = context.states.borrow_and_update().applied;
         let state = context.fresh_status().await.state;
-        let approved = state.releases.approved.map(|approved| approved.listing);
+        let wanted =
+            Vec::from_iter(state.releases.kept.iter().map(|it| it.release).chain(state.releases.approved));
         // A change of the site's paths ends the approval, and the next sync needs most blobs again.
-        let awaits_approval = approved.is_none() && state.site.release.is_some();
+        let awaits_approval = state.releases.approved.is_none() && state.site.release.is_some();
         let is_due = |duty: &Duty| {
             ended.is_none_or(|(index, has_worked)| {
                 index != duty.index() || (!has_worked && matches!(duty, Duty::Equip(_)))
@@ -61,20 +63,31 @@ pub(super) async fn run(server: &Server) {
         };
         if let Some(duty) = state.release_duty(context.me).filter(is_due) {
             let work = Work { server, index: duty.index() };
-            let result = work.carry_out(duty, &state.site).await;
+            let mut result = work.carry_out(duty, &state.site).await;
+            if matches!(&result, Err(Error::File { source, .. }) if source.kind() == ErrorKind::StorageFull) {
+                // The new release matters more than the earlier ones.
+                let (store, approved) = (server.store.clone(), Vec::from_iter(state.releases.approved));
+                let prune = async move || {
+                    store.keep_only(&approved);
+                    Ok(())
+                };
+                if wanted.len() > 2 && in_background(prune).await.is_ok() {
+                    result = work.carry_out(duty, &state.site).await;
+                }
+            }
             let is_repeated = result.is_err() && matches!(duty, Duty::Equip(_));
             (ended, kept) = (Some((duty.index(), result.is_ok())), None);
             work.end(result).await;
             if is_repeated {
                 sleep(RETRY_AFTER).await;
             }
-        } else if !state.is_syncing() && kept != Some(approved) && !awaits_approval {
+        } else if !state.is_syncing() && kept.as_ref() != Some(&wanted) && !awaits_approval {
             let store = server.store.clone();
             let prune = async move || {
-                store.keep_only(approved);
-                Ok(())
+                store.keep_only(&wanted);
+                Ok(wanted)
             };
-            kept = in_background(prune).await.ok().map(|()| approved);
+            kept = in_background(prune).await.ok();
         } else {
             context.pause((state.applied < applied).then_some(POLL_EVERY)).await;
         }
@@ -97,29 +110,55 @@ impl Work<'_> {
         match duty {
             Duty::Store { fingerprint, .. } => self.store(fingerprint).await.map(Ending::Stored),
             Duty::Install { release, from } => {
-                if self.fetch(site, release, from).await? {
-                    return Ok(Ending::Same);
+                let Some(own) = self.fetch(site, release, from).await? else { return Ok(Ending::Same) };
+                let context = &self.server.context;
+                if !release.is_signed() && context.state().release_had_by(context.me) != Some(own) {
+                    return Err(Error::OwnChange);
                 }
-                match self.install(duty, site, release, Some(from)).await {
-                    Ok(ending) => Ok(ending),
-                    Err(error) => Err(self.undo(error).await),
+                let ending = self.install_or_undo(duty, site, release, Some(from)).await?;
+                if !release.is_signed() {
+                    // What stays only takes room.
+                    let _ = Installation::remove_replaced_images(&self.server.store).await;
                 }
+                Ok(ending)
             }
+            Duty::InstallKept { release, .. } => match self.fetch_from_any(site, release).await? {
+                Some(_) => self.install_or_undo(duty, site, release, None).await,
+                None => Ok(Ending::Same),
+            },
             Duty::Equip(release) => {
-                let (state, mut fetched) =
-                    (self.server.context.state(), Err(Error::Told("no other server has it".into())));
-                for node in
-                    state.trusted().filter(|node| state.has_release(*node) && *node != self.server.context.me)
-                {
-                    if fetched.is_err() {
-                        fetched = self.fetch(site, release, node).await;
-                    }
-                }
-                fetched?;
+                self.fetch_from_any(site, release).await?;
                 let installed = self.install(duty, site, release, None).await;
                 self.keep().await.and(installed)
             }
         }
+    }
+
+    async fn install_or_undo(
+        &self,
+        duty: Duty,
+        site: &Site,
+        release: Stored,
+        from: Option<NodeId>,
+    ) -> Result<Ending, Error> {
+        match self.install(duty, site, release, from).await {
+            Ok(ending) => Ok(ending),
+            Err(error) => Err(self.undo(error).await),
+        }
+    }
+
+    /// It comes last itself, which is enough if its store has all.
+    async fn fetch_from_any(&self, site: &Site, release: Stored) -> Result<Option<Digest>, Error> {
+        let (state, me) = (self.server.context.state(), self.server.context.me);
+        let (mut first_error, others) =
+            (None, state.trusted().filter(|node| state.has_release(*node) && *node != me));
+        for node in Vec::from_iter(others.chain([me])) {
+            match self.fetch(site, release, node).await {
+                Ok(own) => return Ok(own),
+                Err(error) => first_error.get_or_insert(error),
+            };
+        }
+        Err(first_error.unwrap_or(Error::Crashed))
     }
 
     async fn store(&self, fingerprint: Digest) -> Result<Blob, Error> {
@@ -134,29 +173,30 @@ impl Work<'_> {
         scan().await.map(|_| listing)
     }
 
-    /// Gets all blobs of a listing: from this server's own files if it can. Returns whether it has that release already.
-    async fn fetch(&self, site: &Site, release: Stored, from: NodeId) -> Result<bool, Error> {
+    /// Gets all blobs of a listing: from this server's own files if it can. Returns the fingerprint of its own release, if that differs.
+    async fn fetch(&self, site: &Site, release: Stored, from: NodeId) -> Result<Option<Digest>, Error> {
         self.tell(Progress::Fetching(0)).await;
-        let listing = release.listing;
-        if !usize::try_from(listing.bytes).is_ok_and(|bytes| bytes <= LISTING_BYTES_MAX) {
+        let listings = BTreeSet::from([release.listing, release.signed().listing]);
+        if !listings.iter().all(|it| usize::try_from(it.bytes).is_ok_and(|bytes| bytes <= LISTING_BYTES_MAX))
+        {
             return Err(Error::TooLarge);
         }
         let store = self.server.store.clone();
-        self.download(from, in_background(async move || store.reserve([listing].into())).await?, false)
-            .await?;
-        let (own, store, scope) =
-            (self.server.scans.fresh().await?, self.server.store.clone(), Scope::of(site));
+        self.download(from, in_background(async move || store.reserve(listings)).await?, false).await?;
+        let (own, store, site) = (self.server.scans.fresh().await?, self.server.store.clone(), site.clone());
+        let fingerprint = own.fingerprint;
         let (is_same, lacking) = in_background(async move || {
-            let (own, wanted) = (own.listing()?, store.listing(listing)?);
-            scope.filter(|scope| release.permits(scope, &wanted)).ok_or(Error::Foreign)?;
+            let (own, (_, wanted)) = (own.listing()?, store.permitted_listing(&site, release)?);
             let mut lacking = store.reserve(wanted.blobs())?;
-            store.add_own(&own, &mut lacking)?;
-            store.add_files(seed::DIRECTORY, &wanted, &mut lacking)?;
+            store.add_files("", &own, &mut lacking)?;
+            if Path::new(seed::DIRECTORY).exists() {
+                store.add_files(seed::DIRECTORY, &wanted, &mut lacking)?;
+            }
             store.add_own_images(&own, &wanted, &mut lacking).await;
             Ok((own.differences(&wanted).is_empty(), lacking))
         })
         .await?;
-        self.download(from, lacking, true).await.map(|()| is_same)
+        self.download(from, lacking, true).await.map(|()| (!is_same).then_some(fingerprint))
     }
 
     async fn download(&self, from: NodeId, blobs: BTreeSet<Blob>, tells_progress: bool) -> Result<(), Error> {

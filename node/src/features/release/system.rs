@@ -152,6 +152,15 @@ pub(super) async fn name_image(name: &str, id: Option<&str>) -> Result<(), Error
     }
 }
 
+/// Fails if a container still has it.
+pub(super) async fn remove_image_without_name(id: &str) -> Result<(), Error> {
+    let shown = inspect(id).await?;
+    if shown.is_some_and(|shown| shown.get("RepoTags").and_then(|tags| tags.get(0)).is_none()) {
+        run("docker", ["image", "rm", id]).await?;
+    }
+    Ok(())
+}
+
 /// `None` also if Docker is not installed.
 async fn inspect(name: &str) -> Result<Option<serde_json::Value>, Error> {
     match ask("docker", ["image", "inspect", "--format={{json .}}", name]).await {

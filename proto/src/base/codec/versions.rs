@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 20;
+const NEWEST: u8 = 21;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -343,6 +343,33 @@ pub const ADDED: &[Added] = &[
     Added { version: 20, to: "Status", name: "unaccounted" },
     Added { version: 20, to: "Forecast", name: "unaccounted" },
     Added { version: 20, to: "Report", name: "freezes" },
+    Added { version: 21, to: "ReleaseSpec", name: "follow" },
+    Added { version: 21, to: "ReleaseSpec", name: "rehearses" },
+    Added { version: 21, to: "Releases", name: "kept" },
+    Added { version: 21, to: "Releases", name: "had" },
+    Added { version: 21, to: "Releases", name: "followed" },
+    Added { version: 21, to: "Releases", name: "rehearse" },
+    Added { version: 21, to: "Stored", name: "basis" },
+    Added { version: 21, to: "SyncRecord", name: "origin" },
+    Added { version: 21, to: "SyncRecord", name: "on" },
+    Added { version: 21, to: "SyncRecord", name: "unix_ms" },
+    Added { version: 21, to: "SyncRecord", name: "failures" },
+    Added { version: 21, to: "ReleaseSeen", name: "own" },
+    Added { version: 21, to: "ReleaseSeen", name: "rehearsal" },
+    Added { version: 21, to: "Command", name: "Follow" },
+    Added { version: 21, to: "Act::Sync", name: "on" },
+    Added { version: 21, to: "Act", name: "SyncKept" },
+    Added { version: 21, to: "Act", name: "Rehearse" },
+    Added { version: 21, to: "IncidentKind", name: "OlderRelease" },
+    Added { version: 21, to: "IncidentKind", name: "Rehearsal" },
+    Added { version: 21, to: "IncidentText", name: "OlderReleaseEnded" },
+    Added { version: 21, to: "IncidentText", name: "RehearsalPassed" },
+    Added { version: 21, to: "Reason", name: "NoSuchRelease" },
+    Added { version: 21, to: "Reason", name: "NoRehearsal" },
+    Added { version: 21, to: "Site", name: "offsite" },
+    Added { version: 21, to: "BackupSeen", name: "proven_of" },
+    Added { version: 21, to: "Ledger", name: "others" },
+    Added { version: 21, to: "Read", name: "part" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

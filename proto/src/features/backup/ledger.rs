@@ -1,9 +1,10 @@
 //! What a server remembers of its runs, and what follows from it. Times are the server's own, in Unix milliseconds.
 
+use super::offsite::PROVE_EVERY_MS;
 use super::spec::BackupSpec;
 use super::{BackupRequest, BackupSeen, Snapshot};
 use crate::codec::versions::is_default;
-use crate::id::Name;
+use crate::id::{Name, NodeId};
 use crate::limits::{BACKUP_GRACE_MS, DAY_MS};
 use crate::text::bounded_text;
 use alloc::{format, string::String, vec::Vec};
@@ -38,6 +39,17 @@ pub struct Ledger {
     /// The locations to which the last run has copied its snapshot, or has tried to.
     #[serde(default, skip_serializing_if = "is_default")]
     pub locations: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub others: Vec<OtherProof>,
+}
+
+/// The last restore of a snapshot from a server that proves none itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherProof {
+    pub node: NodeId,
+    pub unix_ms: u64,
+    /// It names that server.
+    pub failure: Option<String>,
 }
 
 /// A dump, and its copies.
@@ -78,6 +90,15 @@ impl Ledger {
         }
     }
 
+    /// Whether the snapshot of another server should be restored now.
+    #[must_use]
+    pub fn is_proof_due(&self, spec: &BackupSpec, node: NodeId, now_unix_ms: u64) -> bool {
+        self.others.iter().find(|proof| proof.node == node).is_none_or(|last| {
+            let pause_ms = if last.failure.is_some() { spec.every_ms.into() } else { PROVE_EVERY_MS };
+            now_unix_ms.abs_diff(last.unix_ms) >= pause_ms
+        })
+    }
+
     fn new_location<'s>(&self, spec: &'s BackupSpec) -> Option<&'s String> {
         spec.locations.iter().find(|location| !self.locations.contains(location))
     }
@@ -111,6 +132,7 @@ impl Ledger {
         let lasting = [
             is_late.then(|| format!("is late with backup {name}. `stead backup run {name}` shows why")),
             self.check_failure.as_ref().map(|why| format!("cannot prove backup {name}: {why}")),
+            self.others.iter().find_map(|proof| proof.failure.as_ref()).map(|why| format!("cannot prove backup {name} of {why}")),
             has_shrunk(snapshots, now_unix_ms).then(|| {
                 format!("has a backup {name} of less than half the earlier size. If data is missing, see `stead backup list {name}`")
             }),
@@ -127,6 +149,12 @@ impl Ledger {
             newest: last.cloned(),
             snapshots: u32::try_from(snapshots.len()).unwrap_or(u32::MAX),
             proven_unix_ms: self.proven_unix_ms,
+            proven_of: self
+                .others
+                .iter()
+                .filter(|it| it.failure.is_none())
+                .map(|it| (it.node, it.unix_ms))
+                .collect(),
             answered: self.answered,
             is_lasting: lasting.is_some() || self.failures > FAILURES_TOLERATED,
             problem: failed.or(lasting).or(uncopied).as_deref().map(bounded_text),

@@ -9,6 +9,7 @@
 mod archive;
 mod ledger;
 pub(crate) mod observed;
+pub mod offsite;
 pub(crate) mod planner;
 pub mod spec;
 mod state;
@@ -16,11 +17,12 @@ mod thinning;
 
 pub use crate::features::database::Fetch;
 pub use archive::{Archive, Piece};
-pub use ledger::{Ledger, Run, has_shrunk, newest, time_allowed_ms};
+pub use ledger::{Ledger, OtherProof, Run, has_shrunk, newest, time_allowed_ms};
 pub use thinning::{Obstacle, expendable};
 
 use crate::codec::versions::is_default;
-use alloc::string::String;
+use crate::id::NodeId;
+use alloc::{collections::BTreeMap, string::String};
 use serde::{Deserialize, Serialize};
 
 /// A complete dump in a repository.
@@ -63,6 +65,9 @@ pub struct BackupSeen {
     /// The database can be restored to any moment between these two.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restorable_unix_ms: Option<[u64; 2]>,
+    /// When it has last restored a snapshot of each server that proves none itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub proven_of: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

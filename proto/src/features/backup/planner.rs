@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 pub(crate) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind, IncidentText)> {
     let mut lines = Vec::new();
-    for name in state.site.backups.keys() {
+    for name in &state.site.backup_names() {
         let (servers, kind) = (state.backup_servers(name), IncidentKind::Backup(name.clone()));
         for report in inventory.reports_of_live(&servers) {
             let lasting = report.backups.get(name).filter(|seen| seen.is_lasting);
@@ -29,7 +29,7 @@ pub(crate) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind
 
 /// The closing line of an incident for which [`current`] has no line, or `None` until each live server has reported.
 pub(crate) fn ending(state: &State, inventory: &Inventory, name: &Name) -> Option<IncidentText> {
-    if !state.site.backups.contains_key(name) {
+    if state.site.servers_of_backup(name).is_none() {
         return Some(IncidentText::BackupRemoved);
     }
     let servers = state.backup_servers(name);

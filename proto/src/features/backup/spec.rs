@@ -174,7 +174,8 @@ impl Proof {
 }
 
 /// Every member can read the site, so a location must not hold a secret.
-fn is_location(text: &str) -> bool {
+#[must_use]
+pub fn is_location(text: &str) -> bool {
     let is_address = |rest: &str| {
         rest.starts_with(|c: char| c.is_ascii_alphanumeric())
             && text.len() <= TEXT_BYTES_MAX

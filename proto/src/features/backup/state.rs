@@ -1,6 +1,7 @@
 //! Which servers make a backup, where they get their dumps, and operators' requests for one.
 
 use super::spec::BackupSpec;
+use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::features::backup::BackupRequest;
 use crate::id::{Name, NodeId};
@@ -8,11 +9,22 @@ use crate::reason::{Reason, Refusal};
 use crate::state::State;
 use alloc::{collections::BTreeSet, vec::Vec};
 
+const PROOFS_FOR_OTHERS_SINCE: MeshVersion = MeshVersion(21);
+
 impl State {
     /// The servers that make a backup, and so may read its data.
     #[must_use]
     pub fn backup_servers(&self, name: &Name) -> BTreeSet<NodeId> {
-        self.site.backups.get(name).map(|spec| self.trusted_among(&spec.servers)).unwrap_or_default()
+        self.site.servers_of_backup(name).map(|servers| self.trusted_among(servers)).unwrap_or_default()
+    }
+
+    /// The servers whose snapshots `prover` restores for them, because they run no dump.
+    #[must_use]
+    pub fn backups_proven_by(&self, name: &Name, prover: NodeId) -> BTreeSet<NodeId> {
+        let provers =
+            self.site.backups.get(name).map(|spec| self.trusted_among(&spec.proof.on)).unwrap_or_default();
+        let proves = self.version >= PROOFS_FOR_OTHERS_SINCE && provers.contains(&prover);
+        if proves { &self.backup_servers(name) - &provers } else { BTreeSet::new() }
     }
 
     /// The servers that `node` asks for a dump, in order: itself, the other current copies, and last a primary.
@@ -40,7 +52,7 @@ impl State {
     }
 
     pub(crate) fn request_backup(&mut self, name: Name, request: BackupRequest) -> Result<Outcome, Refusal> {
-        if !self.site.backups.contains_key(&name) {
+        if self.site.servers_of_backup(&name).is_none() {
             return Err(Reason::NoSuchBackup { backup: name }.into());
         }
         self.backups.insert(name, request);

@@ -8,7 +8,7 @@ use super::spec::Keep;
 use crate::limits::DAY_MS;
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// An unproven dump of so many times the size of the proven one is a mistake or an attack, if it fills the disk.
+/// An unproven dump of so many times the size of the proven one, or else of the median, is a mistake or an attack, if it fills the disk.
 const OVERSIZED: u64 = 4;
 /// One snapshot stays for each such period, and so at least one for each calendar month. Three periods cover a month.
 const PERIOD_MS: u64 = 14 * DAY_MS;
@@ -32,10 +32,13 @@ pub fn expendable(
     now_unix_ms: u64,
 ) -> Vec<&Snapshot> {
     let proven = snapshots.iter().find(|snapshot| Some(snapshot.unix_ms) == proven_unix_ms);
+    let mut sizes = Vec::from_iter(snapshots.iter().map(|snapshot| snapshot.bytes));
+    sizes.sort_unstable();
+    let usual = proven.map(|proven| &proven.bytes).or(sizes.get(sizes.len().saturating_sub(1) / 2));
     let (mut days, mut months, mut found) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for (place, snapshot) in snapshots.iter().rev().enumerate() {
         let is_later = proven_unix_ms.is_none_or(|proven| snapshot.unix_ms > proven);
-        let is_oversized = is_later && proven.is_some_and(|proven| snapshot.bytes / OVERSIZED > proven.bytes);
+        let is_oversized = is_later && usual.is_some_and(|usual| snapshot.bytes / OVERSIZED > *usual);
         if obstacle == Obstacle::DiskFull && is_oversized {
             found.push(snapshot);
             continue;
@@ -78,6 +81,13 @@ mod tests {
         assert_eq!(left(&snapshots, Some(1), Obstacle::DiskFull, 3), [0, 1]);
         assert_eq!(left(&snapshots, Some(2), Obstacle::DiskFull, 3), [0, 1, 2]);
         assert_eq!(left(&snapshots, Some(1), Obstacle::ProofFails, 3), [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_server_that_proves_nothing_removes_such_a_dump_too() {
+        let mut snapshots = hourly(3);
+        snapshots[2].bytes = 9_000;
+        assert_eq!(left(&snapshots, None, Obstacle::DiskFull, 3), [0, 1]);
     }
 
     fn hourly(hours: u64) -> Vec<Snapshot> {

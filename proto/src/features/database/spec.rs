@@ -170,6 +170,16 @@ impl Site {
 }
 
 impl Installation {
+    /// The unit of a database that a package has installed.
+    #[must_use]
+    pub fn own_unit(&self) -> Option<&str> {
+        match self {
+            Self::Unit(unit) => Some(unit),
+            Self::MySql => Some(MYSQL_UNIT),
+            Self::Directory { .. } | Self::Container(_) | Self::Bridged(_) => None,
+        }
+    }
+
     #[must_use]
     pub fn engine(&self) -> Engine {
         match self {

@@ -281,6 +281,20 @@ impl EndpointPages {
                 );
             }
         }
+        // A cold standby has no pages, but its forwarder accepts connections.
+        let Context { me, state, peer_table, .. } = view.context;
+        if forwards
+            && view.endpoint.arrives_at_servers()
+            && state.site.rehearses()
+            && state.site.is_cold(view.endpoint)
+        {
+            let is_up = |node: &NodeId| *node != me && peer_table.fresh_report(now, *node).is_some();
+            for node in state.candidates().into_iter().filter(is_up) {
+                let ports =
+                    self.records.iter().filter(|record| !record.has_failed()).map(|record| record.page.port);
+                wanted.extend(ports.map(|port| Entrance { node, port, is_forwarded: false }));
+            }
+        }
         let Entrance { node, port, is_forwarded } = self.entrances.begin(now, &wanted)?;
         let (address, record) =
             (view.context.peer_address(node)?, self.records.iter().find(|record| record.page.port == port)?);

@@ -15,12 +15,17 @@ const OWN_PATHS: &str = "/bin /boot /dev /proc /run /sbin /sys /usr/bin /usr/loc
     /var/lib/dpkg /var/lib/mysql /var/lib/postgresql /var/lib/stead";
 /// A sync restarts its units. These have the agent, the operator's way in, or a database.
 const OWN_UNITS: [&str; 7] = ["stead", "ssh", "sshd", "docker", "mariadb", "mysql", "postgresql"];
+/// Beginnings of paths. This only catches mistakes: all that `follow` does not name needs a signature.
+const ORDERS: &str = "/etc/apache2 /etc/apt /etc/cron /etc/docker /etc/letsencrypt /etc/logrotate /etc/nginx /etc/pam /etc/php \
+    /etc/profile /etc/security /etc/sudoers /etc/supervisor /etc/systemd /etc/tmpfiles /root/. /lib /usr/lib/systemd /usr/local/bin \
+    /usr/local/sbin /var/lib/stead /var/lib/systemd /var/spool";
 
 type Check<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {
     let Some(scope) = Scope::of(site) else { return };
-    let ReleaseSpec { paths, ignore, packages, units, images, reload } = &scope.spec;
+    let ReleaseSpec { paths, ignore, packages, units, images, reload, .. } = &scope.spec;
+    let follow = site.release.as_ref().and_then(|release| release.follow.clone()).unwrap_or_default();
     if [paths, packages, units, images].iter().all(|names| names.is_empty()) {
         report_error(
             "release".into(),
@@ -28,12 +33,17 @@ pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
         );
     }
     let mut report_error = |key: &str, text| report_error(format!("release.{key}"), text);
-    let lists: [(&str, &BTreeSet<String>, Check<'_>); 5] = [
+    let lists: [(&str, &BTreeSet<String>, Check<'_>); 8] = [
         ("paths", paths, &|path| path_problem(&scope, path)),
         ("ignore", ignore, &pattern_problem),
         ("packages", packages, &package_problem),
         ("units", units, &unit_problem),
         ("images", images, &image_problem),
+        ("follow.paths", &follow.paths, &|path| followed_problem(&scope, path)),
+        ("follow.images", &follow.images, &|name| {
+            (!images.contains(name)).then(|| "add it to `images` too".into())
+        }),
+        ("follow.except", &follow.except, &exception_problem),
     ];
     for (key, names, problem_of) in lists {
         if names.len() > RELEASE_NAMES_MAX {
@@ -45,6 +55,32 @@ pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) 
         }
     }
     reload.iter().for_each(|reload| reload.check(&mut report_error));
+    if let Some(name) = site.databases.iter().find(|(_, spec)| !spec.is_direct).filter(|_| site.rehearses()) {
+        report_error(
+            "rehearse",
+            format!("a rehearsal has no relay; give database {} `relay = false`, or remove this key", name.0),
+        );
+    }
+}
+
+fn followed_problem(scope: &Scope, path: &str) -> Option<String> {
+    if !is_plain_path(path) || !scope.spec.paths.iter().any(|top| is_within(path, top)) {
+        return Some("write one of `paths`, or an absolute path below one".into());
+    }
+    is_read_by_root(path)
+        .then(|| "root reads this as an order, so it needs your signature; remove it here".into())
+}
+
+/// Whether a path is, has or lies in one of the places from which the system itself takes orders.
+#[must_use]
+pub fn is_read_by_root(path: &str) -> bool {
+    ORDERS.split_whitespace().any(|start| path.starts_with(start) || is_within(start, path))
+        || path.contains("/.config/systemd")
+}
+
+fn exception_problem(pattern: &str) -> Option<String> {
+    let is_pattern = pattern.starts_with('/') && pattern_problem(pattern).is_none();
+    (!is_pattern).then(|| "write an absolute path; only its last part may have a `*`".into())
 }
 
 fn path_problem(scope: &Scope, path: &str) -> Option<String> {

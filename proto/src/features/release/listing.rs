@@ -272,6 +272,10 @@ impl Entry {
         if let Content::File(blob) = self.content { Some(blob) } else { None }
     }
 
+    pub(super) const fn is_link(&self) -> bool {
+        matches!(self.content, Content::Link(_))
+    }
+
     pub(super) fn difference(&self, wanted: &Self) -> Option<DifferenceKind> {
         if self.content != wanted.content {
             let is_newer = self.modified_unix_s > wanted.modified_unix_s;

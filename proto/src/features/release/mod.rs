@@ -3,14 +3,19 @@
 //! Each server lists its own, and compares that with the listing of the *reference*, which is the holder. A *sync* brings one
 //! server's release to the others, one after another.
 //!
-//! **Invariant.** A server installs only a listing that an admin's order names. Contents and their digests pass only between
-//! servers: reports and the log have names, and digests of whole listings, which include a secret salt.
+//! **Invariant.** A server installs only a listing that an admin's order names, or one that differs from such a listing in what the site
+//! lets follow. Contents and their digests pass only between servers: reports and the log have names, and digests of whole listings, which include a secret salt.
 
 pub(crate) mod check;
+pub mod following;
+mod history;
 pub mod listing;
+mod newer;
 pub(crate) mod observed;
 pub(crate) mod planner;
+pub mod rehearsal;
 pub mod scope;
+pub mod signature;
 pub mod spec;
 mod state;
 pub mod steps;
@@ -18,20 +23,25 @@ pub mod steps;
 mod tests;
 pub mod verdict;
 
-use crate::codec::versions::MeshVersion;
+use crate::codec::versions::{MeshVersion, is_default};
 use crate::id::{Digest, NodeId};
 use crate::report::Report;
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use crate::site::Site;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{format, string::String, vec::Vec};
 use listing::{Blob, Difference, Listing};
 use scope::Scope;
 use serde::{Deserialize, Serialize};
 
+pub use check::is_read_by_root;
 pub use state::Duty;
 
 /// The first version whose site has a release.
 pub const SINCE: MeshVersion = MeshVersion(12);
 /// The first version whose listings have [`listing::Fidelity::Full`].
 const FULL_SINCE: MeshVersion = MeshVersion(19);
+/// The first version that keeps earlier releases, and in which a release can follow and be rehearsed.
+pub const FOLLOW_SINCE: MeshVersion = MeshVersion(21);
 /// The name of the part of a status that tells what a listing lacks.
 pub const PART: &str = "release";
 /// The time that a deployment may take from one server to the next.
@@ -44,6 +54,31 @@ pub struct Releases {
     pub approved: Option<Stored>,
     /// The last sync.
     pub sync: Option<SyncRecord>,
+    /// The approved release and those before it, the oldest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept: Vec<Kept>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub had: BTreeMap<NodeId, Had>,
+    /// A day since 1970, and how many releases began to follow on it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub followed: (u64, u16),
+    /// The log index of an operator's last request for a rehearsal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rehearse: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    pub release: Stored,
+    pub from: NodeId,
+    pub unix_ms: u64,
+}
+
+/// The release with which a server's last sync has ended well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Had {
+    pub index: u64,
+    pub fingerprint: Digest,
 }
 
 /// A release of which the source has made a copy.
@@ -51,9 +86,19 @@ pub struct Releases {
 pub struct Stored {
     /// The log index of its order.
     pub index: u64,
-    /// What the admin has signed.
+    /// What the admin has signed, unless it has a basis.
     pub fingerprint: Digest,
     /// Only the source's word.
+    pub listing: Blob,
+    /// If it has followed by itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub basis: Option<Basis>,
+}
+
+/// The signed release against which another one is judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Basis {
+    pub fingerprint: Digest,
     pub listing: Blob,
 }
 
@@ -66,6 +111,28 @@ pub struct SyncRecord {
     /// The server that is at work. `from` is the first; `None` after the last one, or after a failure.
     pub turn: Option<NodeId>,
     pub endings: BTreeMap<NodeId, Ending>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Origin,
+    /// The only servers that may get a turn; empty for all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on: BTreeSet<NodeId>,
+    /// When it began.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unix_ms: u64,
+    /// How many syncs of the same release have failed just before.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failures: u8,
+}
+
+/// Where the release of a sync comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    /// An admin has signed that of the source.
+    #[default]
+    Signed,
+    Followed(Basis),
+    /// The servers have stored it before, so the sync has no source.
+    Kept(Stored),
 }
 
 /// How the turn of one server has ended.
@@ -102,6 +169,54 @@ pub struct ReleaseSeen {
     pub wrong_ms: u32,
     /// Its part in the order with this log index.
     pub sync: Option<(u64, Progress)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub own: OwnSeen,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rehearsal: Option<RehearsalSeen>,
+}
+
+/// A server's release beside the one that it had after its last sync.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnSeen {
+    pub change: Option<Change>,
+    pub wish: Option<Wish>,
+    /// Whether its store lacks a part of the approved release, although the log says that it has that.
+    pub lacks_copy: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// When the server first noticed a difference.
+    pub since_unix_ms: u64,
+    /// Whether it served the site when it noticed the last one.
+    pub was_holder: bool,
+    /// A [`following::Hindrance`]; `None` if the change is about to follow.
+    pub waits: Option<String>,
+}
+
+/// A server asks for a sync: of the approved release to itself, or of its own to the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wish {
+    /// The log index of the last sync, so that a wish is granted only once.
+    pub after: u64,
+    pub fingerprint: Digest,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RehearsalSeen {
+    pub is_running: bool,
+    /// The log index of the last request that it has carried out.
+    pub answered: u64,
+    pub last: Option<Rehearsed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rehearsed {
+    pub fingerprint: Digest,
+    pub unix_ms: u64,
+    pub failure: Option<String>,
+    /// In a row, with this release.
+    pub failures: u8,
 }
 
 /// One server's release beside that of another, or beside itself.
@@ -157,18 +272,59 @@ impl ReleaseSeen {
 }
 
 impl SyncRecord {
+    /// One that an admin has ordered, and whose source has the turn.
+    #[must_use]
+    pub fn new(index: u64, from: NodeId, fingerprint: Digest) -> Self {
+        let (endings, origin, on) = (BTreeMap::new(), Origin::Signed, BTreeSet::new());
+        Self { index, from, fingerprint, turn: Some(from), endings, origin, on, unix_ms: 0, failures: 0 }
+    }
+
+    /// The server that has to store the release first.
+    #[must_use]
+    pub const fn source(&self) -> Option<NodeId> {
+        if matches!(self.origin, Origin::Kept(_)) { None } else { Some(self.from) }
+    }
+
     #[must_use]
     pub fn stored(&self) -> Option<Stored> {
+        let basis = match self.origin {
+            Origin::Signed => None,
+            Origin::Followed(basis) => Some(basis),
+            Origin::Kept(release) => return Some(release),
+        };
         let Ending::Stored(listing) = *self.endings.get(&self.from)? else { return None };
-        Some(Stored { index: self.index, fingerprint: self.fingerprint, listing })
+        Some(Stored { index: self.index, fingerprint: self.fingerprint, listing, basis })
     }
 }
 
 impl Stored {
-    /// Whether the admin has signed this listing, and it has nothing but what the site names.
+    /// Whether this is its listing, and has nothing but what the site names. One that has followed must also pass [`signature`].
     #[must_use]
     pub fn permits(&self, scope: &Scope, listing: &Listing) -> bool {
         listing.fingerprint() == self.fingerprint && listing.fits(scope)
+    }
+
+    #[must_use]
+    pub const fn is_signed(&self) -> bool {
+        self.basis.is_none()
+    }
+
+    /// Itself, or its basis.
+    #[must_use]
+    pub fn signed(&self) -> Basis {
+        self.basis.unwrap_or(Basis { fingerprint: self.fingerprint, listing: self.listing })
+    }
+}
+
+impl Site {
+    #[must_use]
+    pub fn follows(&self) -> bool {
+        self.release.as_ref().is_some_and(|release| release.follow.is_some())
+    }
+
+    #[must_use]
+    pub fn rehearses(&self) -> bool {
+        self.release.as_ref().is_some_and(|release| release.rehearses)
     }
 }
 
@@ -176,5 +332,15 @@ impl Report {
     #[must_use]
     pub fn release(&self) -> Option<&ReleaseSeen> {
         self.upkeep.as_ref()?.release.as_deref()
+    }
+
+    #[must_use]
+    pub fn release_change(&self) -> Option<&Change> {
+        self.release()?.own.change.as_ref()
+    }
+
+    #[must_use]
+    pub fn release_wish(&self) -> Option<Wish> {
+        self.release()?.own.wish
     }
 }

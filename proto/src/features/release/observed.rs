@@ -1,6 +1,6 @@
 //! This server's release, for its reports.
 
-use super::{Comparison, Progress, ReleaseSeen};
+use super::{Comparison, OwnSeen, Progress, RehearsalSeen, ReleaseSeen};
 use crate::time::Instant;
 use alloc::boxed::Box;
 
@@ -23,6 +23,14 @@ impl OwnRelease {
 
     pub(crate) fn take_progress(&mut self, index: u64, progress: Progress) {
         self.seen.sync = Some((index, progress));
+    }
+
+    pub(crate) fn take_own(&mut self, own: OwnSeen) {
+        self.seen.own = own;
+    }
+
+    pub(crate) fn take_rehearsal(&mut self, rehearsal: Option<RehearsalSeen>) {
+        self.seen.rehearsal = rehearsal;
     }
 
     pub(crate) const fn is_changing(&self) -> bool {

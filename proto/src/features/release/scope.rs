@@ -14,6 +14,7 @@ const ALWAYS_IGNORED: [&str; 7] = [".stead-*", ".ssh", ".git", "__pycache__", "*
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
+    /// Without the keys that say nothing about a listing.
     pub spec: ReleaseSpec,
     /// The paths of the spec, and the files of its units.
     trees: BTreeSet<String>,
@@ -35,7 +36,8 @@ impl Scope {
     /// `None` if the site has no release.
     #[must_use]
     pub fn of(site: &Site) -> Option<Self> {
-        let spec = ReleaseSpec::clone(site.release.as_ref()?);
+        let spec =
+            ReleaseSpec { follow: None, rehearses: false, ..ReleaseSpec::clone(site.release.as_ref()?) };
         let (mut trees, mut ignored) = (spec.paths.clone(), spec.ignore.clone());
         for unit in &spec.units {
             let template = unit.split_once('@').zip(unit.rsplit_once('.'));
@@ -111,14 +113,19 @@ impl Scope {
     }
 
     pub(super) fn ignores(&self, path: &[u8]) -> bool {
-        ancestors(path).any(|path| {
-            let (directory, name) = split(path);
-            self.ignored.iter().any(|pattern| {
-                let (place, wanted) = split(pattern.as_bytes());
-                (!pattern.starts_with('/') || place == directory) && fits(name, wanted)
-            })
-        })
+        matches_any(&self.ignored, path)
     }
+}
+
+/// Whether a path or a directory above it fits one of these, which have the form of `ignore`.
+pub(super) fn matches_any(patterns: &BTreeSet<String>, path: &[u8]) -> bool {
+    ancestors(path).any(|path| {
+        let (directory, name) = split(path);
+        patterns.iter().any(|pattern| {
+            let (place, wanted) = split(pattern.as_bytes());
+            (!pattern.starts_with('/') || place == directory) && fits(name, wanted)
+        })
+    })
 }
 
 /// The path itself, and the directories above it without `/`.

@@ -5,7 +5,7 @@
 
 use super::listing::Fidelity;
 use super::scope::Scope;
-use super::{Ending, FULL_SINCE, Progress, Releases, Stored, SyncRecord};
+use super::{Ending, FOLLOW_SINCE, FULL_SINCE, Progress, Releases, Stored, SyncRecord};
 use crate::command::Outcome;
 use crate::evidence;
 use crate::features::integrity::baseline::{Baseline, FileChange};
@@ -16,7 +16,7 @@ use crate::sign::Signed;
 use crate::site::Site;
 use crate::state::State;
 use crate::text::bounded_text;
-use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
 /// What a server has to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub enum Duty {
     Store { index: u64, fingerprint: Digest },
     /// Install a release, test it, and undo it if it fails.
     Install { release: Stored, from: NodeId },
+    /// The same for a release that this or any other server has stored before.
+    InstallKept { index: u64, release: Stored },
     /// As a rebuilt server, install the approved release from any other, until it works.
     Equip(Stored),
 }
@@ -34,7 +36,7 @@ impl Duty {
     #[must_use]
     pub const fn index(self) -> u64 {
         match self {
-            Self::Store { index, .. } => index,
+            Self::Store { index, .. } | Self::InstallKept { index, .. } => index,
             Self::Install { release, .. } | Self::Equip(release) => release.index,
         }
     }
@@ -48,7 +50,7 @@ impl State {
 
     #[must_use]
     pub fn is_installing_release(&self, node: NodeId) -> bool {
-        matches!(self.release_duty(node), Some(Duty::Install { .. }))
+        matches!(self.release_duty(node), Some(Duty::Install { .. } | Duty::InstallKept { .. }))
     }
 
     /// Whether the site has a release, and this node should have it and may see it.
@@ -69,13 +71,19 @@ impl State {
         self.releases.sync.as_ref().is_some_and(|sync| sync.turn.is_some())
     }
 
-    /// The servers that are not known to store the approved release. Only the sync that has approved it makes copies.
+    /// The servers that are not known to store the approved release.
     #[must_use]
     pub fn servers_without_approved_release(&self) -> Vec<NodeId> {
-        let Releases { approved, sync } = &self.releases;
+        let Releases { approved, sync, had, .. } = &self.releases;
         let sync = sync.as_ref().filter(|sync| approved.is_some_and(|approved| approved.index == sync.index));
         let lacks = |node: &NodeId| {
-            matches!(sync.and_then(|sync| sync.endings.get(node)), None | Some(Ending::Failed(_)))
+            if had.is_empty() {
+                return matches!(
+                    sync.and_then(|sync| sync.endings.get(node)),
+                    None | Some(Ending::Failed(_))
+                );
+            }
+            had.get(node).map(|had| had.index) != approved.map(|approved| approved.index)
         };
         self.trusted().filter(|node| self.has_release(*node)).filter(lacks).collect()
     }
@@ -84,7 +92,10 @@ impl State {
     pub fn release_duty(&self, node: NodeId) -> Option<Duty> {
         if let Some(sync) = self.releases.sync.as_ref().filter(|sync| sync.turn == Some(node)) {
             let SyncRecord { index, from, fingerprint, .. } = *sync;
-            let install = |release| Duty::Install { release, from };
+            let install = |release| match sync.source() {
+                Some(_) => Duty::Install { release, from },
+                None => Duty::InstallKept { index, release },
+            };
             return Some(sync.stored().map_or(Duty::Store { index, fingerprint }, install));
         }
         self.releases
@@ -103,10 +114,12 @@ impl State {
     #[must_use]
     pub fn is_made_by_sync(&self, node: NodeId, change: &FileChange) -> bool {
         let has_had_turn = |sync: &&SyncRecord| {
-            sync.from != node && (sync.turn == Some(node) || sync.endings.contains_key(&node))
+            sync.source() != Some(node) && (sync.turn == Some(node) || sync.endings.contains_key(&node))
         };
-        let source = self.releases.sync.as_ref().filter(has_had_turn).map(|sync| sync.from);
-        let of_approved = self.has_release(node) && self.is_being_rebuilt(node);
+        let sync = self.releases.sync.as_ref().filter(has_had_turn);
+        let source = sync.and_then(SyncRecord::source);
+        let of_approved =
+            self.has_release(node) && (self.is_being_rebuilt(node) || (sync.is_some() && source.is_none()));
         let sources =
             self.baselines.of.iter().filter(|(of, _)| Some(**of) == source || (of_approved && **of != node));
         !change.grants_access
@@ -122,12 +135,14 @@ impl State {
         index: u64,
         from: NodeId,
         fingerprint: Digest,
+        on: BTreeSet<NodeId>,
+        unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         if !self.has_release(from) {
             return Err(Reason::NoRelease { node: self.name_of(from) }.into());
         }
-        self.releases.sync =
-            Some(SyncRecord { index, from, fingerprint, turn: Some(from), endings: BTreeMap::new() });
+        let unix_ms = if self.version < FOLLOW_SINCE { 0 } else { unix_ms };
+        self.releases.sync = Some(SyncRecord { on, unix_ms, ..SyncRecord::new(index, from, fingerprint) });
         Ok(Outcome::Done)
     }
 
@@ -135,8 +150,9 @@ impl State {
     pub(crate) fn next_sync_step(&self, reports: &[&Report]) -> Option<SyncRecord> {
         let sync = self.releases.sync.as_ref()?;
         let (node, servers) = (sync.turn?, || reports.iter().filter(|report| self.has_release(report.from)));
-        let ending = match servers().find(|report| report.from == node) {
-            Some(report) => match (ending_in(report, sync.index)?, node == sync.from) {
+        let (report, mut is_skipped) = (servers().find(|report| report.from == node), false);
+        let ending = match report {
+            Some(report) => match (ending_in(report, sync.index)?, Some(node) == sync.source()) {
                 (Ending::Failed(why), _) => Ending::Failed(bounded_text(why)),
                 (ending @ Ending::Stored(_), true)
                 | (ending @ (Ending::Same | Ending::Tested | Ending::Untested), false) => ending.clone(),
@@ -146,14 +162,18 @@ impl State {
             },
             None if !self.has_release(node) => Ending::Failed("it is no longer a server of the mesh".into()),
             None if servers().any(|report| report.has_lost(node)) => {
+                // Nobody has seen that it is up.
+                is_skipped = sync.source().is_none() && sync.endings.is_empty();
                 Ending::Failed("it stopped responding".into())
             }
             None => return None,
         };
-        let (goes_on, mut next) = (!matches!(ending, Ending::Failed(_)), sync.clone());
+        let (goes_on, mut next) = (is_skipped || !matches!(ending, Ending::Failed(_)), sync.clone());
         next.endings.insert(node, ending);
-        let waiting =
-            servers().filter(|report| !next.endings.contains_key(&report.from) && !report.stores_nothing());
+        let is_named = |node: &NodeId| sync.on.is_empty() || sync.on.contains(node);
+        let waiting = servers().filter(|report| {
+            is_named(&report.from) && !next.endings.contains_key(&report.from) && !report.stores_nothing()
+        });
         let first = waiting.min_by_key(|report| (report.holds_any(), report.from));
         next.turn = first.map(|report| report.from).filter(|_| goes_on);
         Some(next)
@@ -173,8 +193,11 @@ impl State {
             Some(Ending::Failed(_)) | None => false,
         };
         if let Some(release) = next.stored().filter(|_| is_approved) {
-            self.releases.approved = Some(release);
-            self.copy_baseline(index, next.from, node);
+            self.approve(release, &next, &Vec::from_iter(next.source().into_iter().chain([node])));
+            let mut others = self.trusted().filter(|other| *other != node && self.has_release(*other));
+            let source = next.source().or_else(|| others.find(|other| !self.is_suspect(*other)));
+            drop(others);
+            source.and_then(|source| self.copy_baseline(index, source, node));
         }
         self.releases.sync = Some(next);
         Ok(Outcome::Done)
@@ -185,6 +208,7 @@ impl State {
         if let Some(from) = self.release_reference().filter(|_| self.releases.approved.is_some()) {
             self.copy_baseline(index, from, node);
         }
+        self.record_release_of(&[node]);
     }
 
     /// A listing means something only for the scope that it was made of.

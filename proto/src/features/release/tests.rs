@@ -2,7 +2,8 @@
 
 use super::listing::{Blob, Content, Entry, Fidelity, Listing, series};
 use super::scope::Scope;
-use super::spec::ReleaseSpec;
+use super::signature::needed_for;
+use super::spec::{Follow, ReleaseSpec};
 use super::verdict::Evidence;
 use super::{Ending, Stored};
 use crate::codec;
@@ -119,6 +120,7 @@ fn a_fingerprint_changes_with_each_difference_and_with_the_salt() {
 #[test]
 fn a_hostile_source_cannot_install_another_listing_or_one_that_leads_elsewhere() {
     let signed = |listing: &Listing| Stored {
+        basis: None,
         index: 1,
         fingerprint: listing.fingerprint(),
         listing: Blob { digest: [0; 32], bytes: 0 },
@@ -204,5 +206,47 @@ fn a_problem_of_a_page_is_excused_only_if_the_release_cannot_be_to_blame() {
         let evidence = Evidence { site: &site, now: &now, before: &before, source: Some(&source) };
         assert_eq!(evidence.failing_page().is_none(), passes, "{evidence:?}");
         assert_eq!(evidence.success(), Ending::Untested, "no page has been read");
+    }
+}
+
+/// What needs a signature if all of /app follows, except a script.
+fn unsigned(signed: &Listing, wanted: &Listing) -> Option<String> {
+    let follow = Follow {
+        paths: ["/app".into()].into(),
+        except: ["/app/current/root.sh".into(), "/app/*.yaml".into()].into(),
+        ..Follow::default()
+    };
+    needed_for(&scope(), &follow, signed, wanted)
+}
+
+const DEPLOYED: &str = "/app/ /app/1/ /app/1/code=1 /app/1/root.sh=1 /app/1/static/ /app/a.yaml=1 /app/current>/app/1 /app/python>/usr/bin/python3";
+
+#[test]
+fn code_follows_also_in_a_new_directory_behind_a_link() {
+    let next = DEPLOYED.replace("/app/1", "/app/2").replace("code=1", "code=2")
+        + " /app/2/python>/usr/bin/python3 /app/2/up>../2/code";
+    assert_eq!(unsigned(&listing(DEPLOYED), &listing(&next)), None);
+}
+
+#[test]
+fn nothing_follows_by_which_root_on_the_sender_would_get_root_on_the_receiver() {
+    let with = |old: &str, new: &str| listing(&DEPLOYED.replace(old, new));
+    let entry = |change: fn(&mut Entry)| changed(listing(DEPLOYED), "/app/1/code", change);
+    let attempts = [
+        (with("a.yaml=1", "a.yaml=2"), "/app/a.yaml"),
+        (with("a.yaml=1", "a.yaml=1 /app/b.yaml=1"), "/app/b.yaml"),
+        (with("root.sh=1", "root.sh=2"), "/app/current/root.sh"),
+        (with("current>/app/1", "current>/app/2 /app/2/ /app/2/root.sh=2"), "/app/current/root.sh"),
+        (changed(listing(DEPLOYED), "/app/1", |it| it.mode = 0o777), "/app/current/root.sh"),
+        (changed(listing(DEPLOYED), "/app", |it| it.mode = 0o777), "/app"),
+        (with("static/", "static>/app/1"), "/app/1/static"),
+        (with("code=1", "code=1 /app/keys>/root/.ssh"), "/app/keys"),
+        (with("code=1", "code=1 /app/out>python/../../app"), "/app/out"),
+        (entry(|it| it.mode = 0o4755), "/app/1/code"),
+        (entry(|it| it.user = "postgres".into()), "/app/1/code"),
+        (Listing { packages: [("sudo".into(), "1".into())].into(), ..listing(DEPLOYED) }, "package sudo"),
+    ];
+    for (wanted, name) in attempts {
+        assert_eq!(unsigned(&listing(DEPLOYED), &wanted).as_deref(), Some(name));
     }
 }

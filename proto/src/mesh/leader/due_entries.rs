@@ -57,7 +57,7 @@ impl Duty {
             Command::Baseline(_) => ("an update of a baseline", None, None, false),
             Command::EndAbsence { .. } => ("the end of an absence", None, None, false),
             Command::Rollout { name, .. } => ("a step of a rollout", None, Some(name), false),
-            Command::Sync { .. } => ("a step of a sync", None, None, false),
+            Command::Sync { .. } | Command::Follow { .. } => ("a step of a sync", None, None, false),
             Command::Order(_)
             | Command::Isolate { .. }
             | Command::Note { .. }

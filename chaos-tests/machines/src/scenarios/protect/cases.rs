@@ -1,5 +1,6 @@
 //! The sites that `stead protect` is tried on.
 
+use super::restored::CLOUD;
 use crate::host::{bash, output_of, until};
 use crate::image::{Image, SERVER};
 use crate::laptop::{self, Laptop, PATIENCE_SECONDS};
@@ -179,6 +180,12 @@ pub(crate) const SHOP: Case = Case {
 pub(crate) const SHOP_BEHIND_NGINX_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::SHOP.image, EMPTY_FOR_SHOP, SERVER];
 pub(crate) const SHOP_BEHIND_NGINX: Case = native(&sites::SHOP, &EMPTY_FOR_SHOP, "/srv/shop/settings.py");
+pub(crate) const SHOP_AND_CLOUD_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::SHOP.image, EMPTY_FOR_SHOP, SERVER, CLOUD];
+pub(crate) const COMPOSE_BLOG_AND_CLOUD_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::COMPOSE_BLOG.image, sites::WORDPRESS.image, SERVER, CLOUD];
+pub(crate) const BLOG_AND_CLOUD_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::WORDPRESS.image, EMPTY_FOR_BLOG, SERVER, CLOUD];
 const SHOP_WITH_RSYNC: Site = sites::SHOP.on(Image::with("shop-with-rsync", SHOP_AND_RSYNC));
 const EMPTY_WITH_RSYNC: Image = Image::offering("empty-with-rsync", SHOP_AND_RSYNC);
 const SHOP_AND_RSYNC: &str = "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3 rsync";

@@ -5,10 +5,13 @@ pub(super) mod certbot;
 pub(super) mod docker_run;
 pub(super) mod grown;
 pub(super) mod guides;
+pub(super) mod hostile;
 pub(super) mod interrupted;
 pub(super) mod large;
 pub(super) mod life;
 pub(super) mod rehearsed;
+pub(super) mod restored;
+pub(super) mod stopped_standby;
 pub(super) mod story;
 
 use super::{HOLDER, SERVERS};
@@ -28,6 +31,7 @@ use std::time::{Duration, Instant};
 const PROTECT: &str =
     "stead protect root@web1 --standby root@web2 --witness root@tiny --dns rfc2136 --dns-server 10.90.1.2";
 const DNS_SERVICE: &str = "rfc2136 --dns-server 10.90.1.2";
+const AWAY: &str = "stead away 3w --rdap off";
 /// A busy application may take this long by itself.
 const SLOW_PAGE: Duration = Duration::from_secs(2);
 const WAIT_MAX: Duration = Duration::from_secs(30);

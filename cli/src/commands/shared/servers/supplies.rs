@@ -51,7 +51,8 @@ pub(crate) fn programs_needed_on(site: &Site, server: &Name) -> Vec<&'static str
     let backups = || site.backups.values().filter(|backup| backup.servers.contains(server));
     let shares_sqlite = site.files.iter().any(|(name, spec)| is_sqlite(name) && spec.on.contains(server));
     let mut programs = vec![NFT];
-    programs.extend(backups().next().map(|_| RESTIC));
+    let is_offsite = site.offsite.as_ref().is_some_and(|offsite| offsite.by == *server);
+    programs.extend((is_offsite || backups().next().is_some()).then_some(RESTIC));
     programs.extend(
         (shares_sqlite
             || backups().any(|backup| may_have_sqlite(&backup.of) && backup.proof.on.contains(server)))

@@ -86,6 +86,8 @@ impl Stage {
 
     fn site(self, whole: &Site) -> Site {
         let mut site = Site { firewall: None, notify: Default::default(), accounting: None, ..whole.clone() };
+        site.offsite = None;
+        site.release.iter_mut().for_each(|release| (release.follow, release.rehearses) = (None, false));
         site.integrity.enabled = false;
         site.charter.last_server = false;
         // Without a firewall, every open port would be reported.

@@ -70,7 +70,8 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
     }
     let answers = session.ask().await;
     let (state, _) = state(&Agreement::of(&answers))?;
-    let spec = backup_named(state, name)?;
+    let spec = backup_named(state, name)?
+        .ok_or_else(|| Failure::Usage("`stead restore` reads the offsite backup".into()))?;
     let repository = Repository::of(&state.site, name, spec);
     if !repository.path().join("config").exists() {
         let (path, servers) =

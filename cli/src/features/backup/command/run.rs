@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 use crate::features::backup::json::Backup;
 use crate::features::backup::{text, view};
 use crate::json::Document;
-use crate::output::Outcome;
+use crate::output::{Outcome, warn};
 use crate::progress;
 use crate::render::Paint;
 use clap::Args;
@@ -31,7 +31,8 @@ if one has not finished.
 
 Examples:
   stead backup run main
-  stead backup run main --prove")]
+  stead backup run main --prove
+  stead backup run offsite      # all backups, and then their copy outside the mesh")]
 pub(crate) struct RunArgs {
     /// The backup's name in site.toml
     pub(crate) backup: Name,
@@ -74,12 +75,33 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Result<Run, Failur
     let (name, answers) = (&args.backup, session.ask().await);
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
-    let of = &backup_named(state, name)?.of;
-    if state.site.databases.contains_key(of) && !state.databases.contains_key(of) {
-        return Err(Failure::Failed(format!("database {of} is not adopted yet: `stead status` says why")));
+    let is_unadopted = |of: &Name| state.site.databases.contains_key(of) && !state.databases.contains_key(of);
+    match backup_named(state, name)?.map(|spec| &spec.of) {
+        Some(of) if is_unadopted(of) => {
+            return Err(Failure::Failed(format!(
+                "database {of} is not adopted yet: `stead status` says why"
+            )));
+        }
+        Some(_) => {}
+        // The offsite backup copies the newest snapshots of the others.
+        None => {
+            for other in state.site.backups.keys() {
+                let run = request(session, other, false).await?;
+                if run.exit() != Exit::Ok {
+                    warn(&format!(
+                        "backup {other} has not succeeded on each server: see `stead backup list {other}`."
+                    ));
+                }
+            }
+        }
     }
-    let before = view::backups(&agreement);
-    let act = Act::RunBackup { backup: name.clone(), prove: args.prove };
+    request(session, name, args.prove).await
+}
+
+async fn request(session: &Session, name: &Name, prove: bool) -> Result<Run, Failure> {
+    let answers = session.ask().await;
+    let before = view::backups(&Agreement::of(&answers));
+    let act = Act::RunBackup { backup: name.clone(), prove };
     let index = order(session, act, &answers, String::new()).await?.index.unwrap_or_default();
     let (backups, is_done) = follow(session, name, index).await;
     let is_new = |backup: &&Backup| before.iter().all(|old| old.newest != backup.newest);

@@ -4,6 +4,7 @@
 //! which a database may share, and none runs for ever.
 
 mod archive;
+mod others;
 
 use std::time::{Duration, Instant};
 
@@ -26,6 +27,8 @@ use crate::features::Context;
 use crate::log_events;
 
 const TICK: Duration = Duration::from_millis(250);
+/// How often a server that is due for a proof by this one is looked for.
+const OTHERS_EVERY: Duration = Duration::from_secs(2);
 const LEDGER: &str = "ledger.json";
 const SCRATCH: &str = "scratch";
 
@@ -103,6 +106,7 @@ impl Job {
     }
 
     async fn work(&self, mut ledger: Ledger) {
+        let mut looked = Instant::now();
         loop {
             sleep(TICK).await;
             let _turn = self.shared.turn.lock().await;
@@ -111,9 +115,18 @@ impl Job {
             let due = ledger
                 .due(&self.spec, request, now)
                 .filter(|_| !state.backup_sources(&self.name, self.context.me).is_empty());
-            let Some(run) = due else { continue };
-            (ledger.run_unix_ms, ledger.answered) = (now, request.index);
-            Box::pin(self.carry_out(run, &mut ledger)).await;
+            if let Some(run) = due {
+                (ledger.run_unix_ms, ledger.answered) = (now, request.index);
+                Box::pin(self.carry_out(run, &mut ledger)).await;
+            } else if looked.elapsed() < OTHERS_EVERY {
+                continue;
+            } else {
+                looked = Instant::now();
+                if !Box::pin(self.prove_for_others(&mut ledger)).await {
+                    self.book.send_modify(|book| (book.step, book.step_bytes) = (BackupStep::Idle, 0));
+                    continue;
+                }
+            }
             let (path, json) =
                 (self.repository.directory.join(LEDGER), serde_json::to_vec(&ledger).unwrap_or_default());
             if self.repository.make_directories().is_ok() {
@@ -146,6 +159,7 @@ impl Job {
             }
         }
         if run.checks {
+            ledger.others.retain(|proof| proof.failure.is_none());
             ledger.check_failure =
                 self.check(&snapshot, ledger).await.err().map(|error| self.failure("prove", &error));
         }
@@ -263,7 +277,12 @@ impl Job {
 
     async fn prove(&self, snapshot: &Snapshot) -> Result<(), Error> {
         let (backup, begun) = (&self.name, Instant::now());
-        let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
+        let restored = self
+            .watched(
+                BackupStep::Restoring,
+                self.with_room(async { self.load(Dump::of(self.repository.read(snapshot)?)).await }),
+            )
+            .await;
         restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
         self.prove_archive().await?;
         let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
@@ -271,11 +290,10 @@ impl Job {
         Ok(())
     }
 
-    async fn restore(&self, snapshot: &Snapshot) -> Result<(), Error> {
+    async fn load(&self, mut dump: Dump) -> Result<(), Error> {
         let (state, directory) = (self.context.state(), self.repository.directory.join(SCRATCH));
         let mut server = scratch::start(&directory, &state.site, &self.spec.of, &self.spec.proof)?;
-        let mut reader = self.repository.read(snapshot)?;
-        while let Some(chunk) = reader.read().await? {
+        while let Some(chunk) = dump.read().await? {
             server.write(&chunk).await?;
             self.count(&chunk);
         }
@@ -338,7 +356,7 @@ impl Job {
 }
 
 /// Runs `work` until `objection` has one.
-async fn unless<T>(
+pub(super) async fn unless<T>(
     work: impl Future<Output = Result<T, Error>>,
     objection: impl Fn() -> Option<Error>,
 ) -> Result<T, Error> {

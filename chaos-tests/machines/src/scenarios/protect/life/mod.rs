@@ -2,6 +2,8 @@
 //!
 //! Each number in `STEAD_SEED` draws a sequence of acts, and `STEAD_ACTS` has words of which their names must have one.
 
+pub(crate) mod deployments;
+
 use super::cases::{self, Case};
 use super::{HOLDER, Scene};
 use crate::host::until;

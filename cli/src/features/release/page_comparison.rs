@@ -1,9 +1,13 @@
 //! Tells whether a rehearsed page is the live one, by the rules with which the agents compare pages.
 
 use std::collections::BTreeSet;
-use stead_deploy::servers::pages::Page;
+use std::time::{Duration, Instant};
+use stead_deploy::servers::pages::{Page, Visit, front_page};
+use stead_deploy::servers::rehearsal::Rehearsal;
+use stead_deploy::servers::{Host, RemoteError};
 use stead_proto::features::pages::look::{Content, Look, title_in};
 use stead_proto::features::pages::spec::Aspect;
+use stead_proto::site::Site;
 
 /// Of each page.
 const FILES_MAX: usize = 20;
@@ -11,15 +15,76 @@ const FILES_MAX: usize = 20;
 const FILE_TYPES: [&str; 11] =
     ["css", "js", "mjs", "ico", "png", "jpg", "jpeg", "gif", "svg", "webp", "woff2"];
 
+/// The longest wait while a unit or a container has failed.
+const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Compares the pages in the sandbox on `standby` with those of the live server.
+pub(crate) struct PageComparison<'a> {
+    pub(crate) site: &'a Site,
+    pub(crate) live: Visit<'a>,
+    pub(crate) standby: &'a Host,
+    /// By URL.
+    pub(crate) references: Vec<(String, Reference)>,
+}
+
+impl PageComparison<'_> {
+    /// Returns the difference that has remained, as a clause that begins with a URL.
+    pub(crate) async fn wait(
+        &self,
+        rehearsal: &Rehearsal<'_>,
+        patience: Duration,
+    ) -> Result<Option<String>, RemoteError> {
+        let begun = Instant::now();
+        while let Some(difference) = self.first_difference().await? {
+            let waited = begun.elapsed();
+            if waited >= patience || (waited >= RECOVERS_WITHIN && !rehearsal.failed().await?.is_empty()) {
+                return Ok(Some(difference));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Ok(None)
+    }
+
+    async fn first_difference(&self) -> Result<Option<String>, RemoteError> {
+        let rehearsed = Visit::Rehearsal(self.standby);
+        let ignore =
+            BTreeSet::from_iter(self.site.pages.values().flat_map(|spec| spec.ignore.iter().copied()));
+        let hosts = Vec::from_iter(self.site.endpoints.values().flat_map(|spec| spec.hosts()));
+        let is_served = |status: Option<u16>| status.is_some_and(|status| (200..400).contains(&status));
+        for (url, reference) in &self.references {
+            let page = rehearsed.page(url).await?;
+            if let Some(difference) = reference.difference(&page, &ignore) {
+                return Ok(Some(format!("{url} {difference}")));
+            }
+            let files = files_of(&page, &hosts);
+            let failing =
+                files.iter().zip(rehearsed.statuses(&files).await?).filter(|(_, status)| !is_served(*status));
+            let failing = Vec::from_iter(failing.map(|(file, _)| file.clone()));
+            let on_live = self.live.statuses(&failing).await?;
+            if let Some((file, _)) = failing.iter().zip(on_live).find(|(_, status)| is_served(*status)) {
+                return Ok(Some(format!("{url} lacks {file}")));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// One URL for each name of the site.
+pub(crate) fn front_pages(site: &Site) -> Vec<String> {
+    let endpoints = site.endpoints.values();
+    endpoints.flat_map(|spec| spec.hosts().map(|host| front_page(spec.ports.contains(&443), host))).collect()
+}
+
 /// A live page from before the data was copied, and from afterwards.
-pub(super) struct Reference {
-    pub(super) before: Page,
-    pub(super) after: Page,
+pub(crate) struct Reference {
+    pub(crate) before: Page,
+    pub(crate) after: Page,
 }
 
 impl Reference {
     /// Completes "the page …". What has changed on the live server meanwhile is not compared.
-    pub(super) fn difference(&self, rehearsed: &Page, ignore: &BTreeSet<Aspect>) -> Option<String> {
+    fn difference(&self, rehearsed: &Page, ignore: &BTreeSet<Aspect>) -> Option<String> {
         if rehearsed.status == 0 {
             return Some("does not answer".into());
         }
@@ -32,7 +97,7 @@ impl Reference {
 }
 
 /// A page may ask for a login. But a proxy says 404 for an application that does not run.
-pub(super) fn works(status: u16) -> bool {
+pub(crate) fn works(status: u16) -> bool {
     (200..404).contains(&status)
 }
 
@@ -47,7 +112,7 @@ fn look(page: &Page) -> Look {
 }
 
 /// The URLs of the styles, scripts and pictures that a page needs from one of the `hosts`.
-pub(super) fn files_of(page: &Page, hosts: &[&str]) -> Vec<String> {
+fn files_of(page: &Page, hosts: &[&str]) -> Vec<String> {
     let Some((scheme, rest)) = page.url.split_once("://") else { return Vec::new() };
     let (host, path) = without_query(rest).split_once('/').unwrap_or((rest, ""));
     let directory = path.rfind('/').and_then(|last| path.get(..=last)).unwrap_or_default();

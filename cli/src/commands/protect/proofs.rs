@@ -1,0 +1,72 @@
+//! Waits for what the agents prove by themselves: the backups, and the standby's rehearsal.
+
+use super::runner::{AGAIN, wait};
+use super::steps::{COPIED_WITHIN, Steps, name};
+use crate::agreement::Agreement;
+use crate::commands::shared::session::Session;
+use crate::exit::Failure;
+use crate::features::backup::command::run::{RunArgs, run};
+use crate::features::release::rehearsals;
+use crate::words::terminal_safe;
+use stead_proto::features::backup::{BackupSeen, BackupStep, offsite};
+use stead_proto::features::release::rehearsal::Verdict;
+use stead_proto::id::Name;
+
+impl Steps<'_> {
+    pub(super) async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
+        self.prove(session, &Vec::from_iter(self.site().backups.keys().cloned())).await
+    }
+
+    /// It begins only with the operator's own file.
+    pub(super) async fn prove_offsite_backup(&self, session: &Session) -> Result<(), Failure> {
+        if self.site().offsite.is_none() {
+            return Ok(());
+        }
+        self.prove(session, &[name(offsite::NAME)?]).await
+    }
+
+    async fn prove(&self, session: &Session, names: &[Name]) -> Result<(), Failure> {
+        let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
+            let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
+            nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
+        };
+        // A run that is under way may end an earlier problem.
+        let has_ended = |mesh: &Agreement<'_>, name: &Name| {
+            is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
+                && !is_any(mesh, name, |seen| seen.problem.is_some() && seen.step != BackupStep::Idle)
+        };
+        wait(session, COPIED_WITHIN, "the backups are proven", |mesh| {
+            names.iter().all(|name| has_ended(mesh, name))
+        })
+        .await?;
+        for name in names {
+            if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
+                let args = RunArgs { backup: name.clone(), prove: true };
+                self.runner.expect_success("backup run", run(session, &args)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A drill would show its failure to the visitors.
+    pub(super) async fn wait_for_rehearsal(&self, session: &Session) -> Result<(), Failure> {
+        let is_decided = |verdict: &Verdict| {
+            matches!(verdict, Verdict::Passed(_) | Verdict::Failed { is_lasting: true, .. })
+        };
+        let have_ended = |mesh: &Agreement<'_>| {
+            rehearsals::of(mesh).iter().all(|it| is_decided(&it.verdict) || it.is_put_off)
+        };
+        wait(session, COPIED_WITHIN, "the standby has rehearsed with its own copy", have_ended).await?;
+        let answers = session.ask().await;
+        for standby in rehearsals::of(&Agreement::of(&answers)) {
+            if let Verdict::Failed { why, .. } = &standby.verdict {
+                let (name, why) = (&standby.name, terminal_safe(why));
+                return Err(Failure::Failed(format!(
+                    "{name} has failed its rehearsal: {why}.\n{}\n{AGAIN}",
+                    rehearsals::remedy(name)
+                )));
+            }
+        }
+        Ok(())
+    }
+}
