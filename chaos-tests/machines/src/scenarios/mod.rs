@@ -341,6 +341,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::hostile::play,
     ),
     on_trixie(
+        "hostile-replaced",
+        "`stead protect --replace` installs the approved release, and nothing that was planted since",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::hostile::replace_standby,
+    ),
+    on_trixie(
         "restore-shop",
         "All servers are lost, and `stead restore` brings Django and PostgreSQL back from S3",
         cases::SHOP_AND_CLOUD_IMAGES,

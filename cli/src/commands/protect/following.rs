@@ -53,9 +53,9 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey) {
                 .extend(uses.mounts.iter().filter(is_safe).filter(|mount| is_code(plan, mount)).cloned());
         } else if let Some(what) = uses.root_in(path) {
             follow.except.insert(path.clone());
+            let is_code = uses.names(path) || survey.places.get(path).is_some_and(|facts| facts.has_code);
             plan.notes.extend(
-                uses.names(path)
-                    .then(|| format!("Changes in {path} will need `stead sync`, because {what}.")),
+                is_code.then(|| format!("Changes in {path} will need `stead sync`, because {what}.")),
             );
         } else if let Some((_, what)) = uses.like_root.iter().find(|(used, _)| overlap(used, path)) {
             plan.notes.push(format!(

@@ -434,6 +434,7 @@ async fn site_file(
     }
     let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
     let mut choices = questions::choices(args, &plan, names).await?;
+    choices.offsite = offsite::choose(args).await?;
     choices.addresses = [first, standby]
         .iter()
         .filter_map(|server| Some((server.name.clone(), vec![server.address?])))

@@ -1,14 +1,13 @@
 //! The place outside the mesh that `stead protect` asks for, and what the operator must keep to read it.
 
 use super::runner::AGAIN;
-use super::{ProtectArgs, questions};
+use super::{ProtectArgs, questions, site_text};
 use crate::commands::deploy::targets::name_and_destination;
 use crate::exit::Failure;
 use crate::features::backup::section::{OFFSITE_KEY, OFFSITE_PASSWORD};
 use crate::file;
 use crate::output::warn;
 use crate::site_file::SiteFile;
-use crate::site_file::toml_text::quoted;
 use std::io::IsTerminal as _;
 use std::path::Path;
 use stead_proto::features::backup::offsite::key_variables;
@@ -46,17 +45,12 @@ pub(super) fn add_later(args: &ProtectArgs, file: SiteFile, witness: &str) -> Re
         }
         None => {}
     }
-    let text = file.text + &section(&place, name_and_destination(witness)?.0.as_str());
+    let text = file.text + &site_text::offsite_section(&place, name_and_destination(witness)?.0.as_str());
     SiteFile::parse(&shown, &text).map_err(Failure::Problems)?;
     write_password(&args.site)?;
     file::replace(&args.site, text.as_bytes())
         .map_err(|error| Failure::Failed(format!("cannot write {shown}: {error}")))?;
     SiteFile::load(&args.site).map_err(Failure::Problems)
-}
-
-pub(super) fn section(place: &str, witness: &str) -> String {
-    let comment = "The whole site, for `stead restore`. Only the witness has the key and the password: see docs/restore.md.";
-    format!("\n# {comment}\n[offsite]\nto = {}\nby = {}\n", quoted(place), quoted(witness))
 }
 
 pub(super) fn write_password(site: &Path) -> Result<(), Failure> {

@@ -20,7 +20,7 @@ use stead_proto::features::absence::accounting::Part;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 
-/// Without `addresses`, `cnames`, `reload` and `left_out`.
+/// Without `addresses`, `cnames`, `offsite`, `reload` and `left_out`.
 pub(super) async fn choices(
     args: &ProtectArgs,
     plan: &Plan,
@@ -59,8 +59,8 @@ pub(super) async fn choices(
     };
     let zone = args.zone.clone().unwrap_or_else(|| zone_of(domains.first().map_or("", String::as_str)));
     let (dns, dns_server, webhook) = (dns.to_lowercase(), args.dns_server.clone(), webhook(args).await?);
-    let (offsite, rehearses) = (super::offsite::choose(args).await?, !args.no_rehearsal);
-    Ok(Choices { servers, domains, dns, zone, dns_server, webhook, offsite, rehearses, ..Choices::default() })
+    let rehearses = !args.no_rehearsal;
+    Ok(Choices { servers, domains, dns, zone, dns_server, webhook, rehearses, ..Choices::default() })
 }
 
 /// stead leaves a CNAME record alone, so such a name cannot be the main one. If no name server answers, `stead deploy` says so.

@@ -1,8 +1,8 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
 use super::certbot::Served;
+use super::following;
 use super::plan::{Fate, Place, Plan};
-use super::{following, offsite};
 use crate::client::aliases::Lead;
 use crate::features::absence;
 use crate::features::database::section::keys_of;
@@ -84,7 +84,7 @@ pub(super) fn write(plan: &Plan, choices: &Choices) -> String {
     text.certificates(plan, choices);
     text.data(plan, choices, FIRST_DATABASE_PORT);
     text.release(plan, choices);
-    text.text.extend(choices.offsite.as_deref().map(|place| offsite::section(place, witness)));
+    text.text.extend(choices.offsite.as_deref().map(|place| offsite_section(place, witness)));
     text.text += &accounting_section(choices.left_out.clone());
     text.text.extend(choices.webhook.as_deref().map(notify_section));
     if let Some(port) = plan.ssh_port.filter(|port| *port != 22) {
@@ -117,6 +117,11 @@ pub(super) fn additions(plan: &Plan, choices: &Choices, site: &Site) -> (String,
     let last_port = site.databases.values().map(|spec| spec.port).max();
     text.data(plan, choices, last_port.map_or(FIRST_DATABASE_PORT, |port| port.saturating_add(1)));
     (text.text, needed)
+}
+
+pub(super) fn offsite_section(place: &str, witness: &str) -> String {
+    let comment = "The whole site, for `stead restore`. Only the witness has the key and the password: see docs/restore.md.";
+    format!("\n# {comment}\n[offsite]\nto = {}\nby = {}\n", quoted(place), quoted(witness))
 }
 
 pub(super) fn accounting_section(leave_out: BTreeSet<String>) -> String {

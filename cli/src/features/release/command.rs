@@ -2,31 +2,25 @@
 
 use super::json::{ReleaseState, Releases};
 use super::newer::{self, Loss};
+use super::waiting::finish;
 use super::{compare, kept, text, view};
-use crate::agreement::{Agreement, Answers};
+use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::inspections;
 use crate::commands::shared::lookup::no_such_node;
-use crate::commands::shared::session::{Interruption, Session, settled_state};
+use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::{Exit, Failure};
 use crate::output::{Outcome, note, warn};
-use crate::progress;
 use crate::render::Paint;
 use crate::words::{list, terminal_safe};
 use clap::Args;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 use stead_proto::features::release::scope::Scope;
-use stead_proto::features::release::{Comparison, FOLLOW_SINCE, Progress, SyncRecord};
+use stead_proto::features::release::{Comparison, FOLLOW_SINCE};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::report::serves;
 use stead_proto::state::State;
-
-const ASK_EVERY: Duration = Duration::from_millis(500);
-/// Without a majority, a sync does not advance.
-const MAJORITY_WITHIN: Duration = Duration::from_secs(120);
 
 /// Copy the site's release from one server to the others
 ///
@@ -93,10 +87,6 @@ pub(crate) async fn run_and_print(session: &Session, args: &SyncArgs) -> Result<
         None if args.list => session.output.finish(&kept::all(session).await?),
         None => session.output.finish(&run(session, args).await?),
     }
-}
-
-pub(super) fn failure_of(releases: &Releases) -> Option<Failure> {
-    releases.has_failed.then(|| Failure::Failed(text::render(releases).trim_end().into()))
 }
 
 pub(crate) async fn run(session: &Session, args: &SyncArgs) -> Result<Releases, Failure> {
@@ -257,64 +247,6 @@ fn question(
         sentences.push("Another sync is under way, and will not be finished.".into());
     }
     sentences.join("\n")
-}
-
-/// Waits for the sync with this log index, and returns how the servers differ afterwards.
-pub(super) async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
-    let mut interruption = Interruption::catch_signals(session)?;
-    let ended = interruption.unless_received(wait_and_compare(session, from, index)).await;
-    ended.unwrap_or_else(|| Err(goes_on("interrupted")))
-}
-
-async fn wait_and_compare(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
-    let step = RefCell::new(String::from("waiting for the servers"));
-    let (answers, sync) =
-        progress::during_steps(|| step.borrow().clone(), follow(session, index, &step)).await?;
-    let agreement = Agreement::of(&answers);
-    let state = settled_state(&agreement)?;
-    Ok(view::releases(state, from, &compare(session, &answers, state, from).await, &sync.endings))
-}
-
-async fn follow(
-    session: &Session,
-    index: Option<u64>,
-    step: &RefCell<String>,
-) -> Result<(Answers, SyncRecord), Failure> {
-    let (index, mut heard) = (index.ok_or_else(|| goes_on("the order is stored"))?, Instant::now());
-    while heard.elapsed() < MAJORITY_WITHIN {
-        let answers = session.ask_again().await;
-        let agreement = Agreement::of(&answers);
-        if let Some(state) = agreement.state().filter(|state| agreement.quorum && state.applied >= index) {
-            let sync = state.releases.sync.clone().filter(|sync| sync.index == index);
-            let sync = sync.ok_or_else(|| {
-                Failure::Failed("another sync, or a change of [release], has ended this one".into())
-            })?;
-            let Some(node) = sync.turn else { return Ok((answers, sync)) };
-            let progress =
-                agreement.recent_report_of(node).and_then(|report| report.release()?.progress(index));
-            step.replace(format!("{} {}", state.name_of(node), doing(progress)));
-            heard = Instant::now();
-        }
-        tokio::time::sleep(ASK_EVERY).await;
-    }
-    Err(goes_on("no majority answers"))
-}
-
-fn doing(progress: Option<&Progress>) -> String {
-    match progress {
-        Some(Progress::Storing) => "stores its release".into(),
-        Some(Progress::Fetching(percent)) => format!("fetches the release, {percent} %"),
-        Some(Progress::Installing) => "installs the release".into(),
-        Some(Progress::Testing) => "tests its services and pages".into(),
-        Some(Progress::Undoing) => "goes back to its earlier release".into(),
-        Some(Progress::Ended(_)) | None => "has the turn".into(),
-    }
-}
-
-fn goes_on(why: &str) -> Failure {
-    Failure::Unknown(format!(
-        "{why}; the servers go on with the sync. `stead sync --dry-run` shows how they differ"
-    ))
 }
 
 /// A sync also signs a release that has followed, and renews the servers' copies.

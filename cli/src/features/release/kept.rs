@@ -1,7 +1,8 @@
 //! `stead sync --list` and `stead sync --back`: the releases that the servers keep.
 
-use super::command::{failure_of, finish};
 use super::json::Releases;
+use super::text;
+use super::waiting::finish;
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{confirm, order};
 use crate::commands::shared::session::{Session, settled_state};
@@ -106,7 +107,11 @@ pub(crate) async fn install_approved(session: &Session, server: &Name) -> Result
     };
     let releases =
         install(session, state, Act::SyncKept { release: approved.index, on: [member.id].into() }).await?;
-    failure_of(&releases).map_or(Ok(true), Err)
+    if releases.has_failed {
+        Err(Failure::Failed(text::render(&releases).trim_end().into()))
+    } else {
+        Ok(true)
+    }
 }
 
 async fn install(session: &Session, state: &State, act: Act) -> Result<Releases, Failure> {

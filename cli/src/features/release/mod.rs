@@ -15,6 +15,7 @@ pub(crate) mod section;
 pub(crate) mod settling;
 mod text;
 mod view;
+mod waiting;
 
 use crate::agreement::{Agreement, Answers};
 use crate::ask::ask_each;

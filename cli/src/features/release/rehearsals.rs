@@ -2,7 +2,7 @@
 
 use crate::agreement::Agreement;
 use crate::commands::shared::change::{order, until_within};
-use crate::commands::shared::session::Session;
+use crate::commands::shared::session::{Session, settled_state};
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
 use crate::output::Outcome;
@@ -99,8 +99,11 @@ pub(crate) fn remedy(server: &str) -> String {
 
 pub(crate) async fn run(session: &Session) -> Result<Rehearsals, Failure> {
     session.submitter()?;
-    let index =
-        order(session, Act::Rehearse, &session.ask().await, String::new()).await?.index.unwrap_or(u64::MAX);
+    let index = match order(session, Act::Rehearse, &session.ask().await, String::new()).await?.index {
+        Some(index) => index,
+        // The answer was lost, and the order was found in the state.
+        None => settled_state(&Agreement::of(&session.ask().await))?.releases.rehearse,
+    };
     let is_stuck = |it: &Standby| !it.is_running && it.obstacle.is_some();
     let have_begun = |mesh: &Agreement<'_>| !of(mesh).iter().any(is_stuck);
     until_within(session, BEGINS_WITHIN, "waiting until the standbys can begin", have_begun).await;

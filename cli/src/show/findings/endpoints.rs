@@ -20,8 +20,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(
         facts.of_incidents(Fault, Kind::Configuration, |it| matches!(it, IncidentKind::Configuration(_))),
     );
-    found
-        .extend(facts.of_incidents(Fault, Kind::Routing, |it| matches!(it, IncidentKind::RoutingFailed(_))));
+    found.extend(facts.of_incidents(Fault, Kind::Routing, |it| matches!(it, IncidentKind::RoutingFailed(_))));
     // A drill takes only seconds. If one was aborted, its last line tells how to finish it.
     found.extend(facts.of_incidents(Notice, Kind::Drill, |it| matches!(it, IncidentKind::Drill(_))));
     found

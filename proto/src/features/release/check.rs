@@ -17,7 +17,7 @@ const OWN_PATHS: &str = "/bin /boot /dev /proc /run /sbin /sys /usr/bin /usr/loc
 const OWN_UNITS: [&str; 7] = ["stead", "ssh", "sshd", "docker", "mariadb", "mysql", "postgresql"];
 /// Beginnings of paths. This only catches mistakes: all that `follow` does not name needs a signature.
 const ORDERS: &str = "/etc/apache2 /etc/apt /etc/cron /etc/docker /etc/letsencrypt /etc/logrotate /etc/nginx /etc/pam /etc/php \
-    /etc/profile /etc/security /etc/sudoers /etc/supervisor /etc/systemd /etc/tmpfiles /root/. /lib /usr/lib/systemd /usr/local/bin \
+    /etc/profile /etc/security /etc/sudoers /etc/supervisor /etc/systemd /etc/tmpfiles /lib /usr/lib/systemd /usr/local/bin \
     /usr/local/sbin /var/lib/stead /var/lib/systemd /var/spool";
 
 type Check<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -75,6 +75,7 @@ fn followed_problem(scope: &Scope, path: &str) -> Option<String> {
 #[must_use]
 pub fn is_read_by_root(path: &str) -> bool {
     ORDERS.split_whitespace().any(|start| path.starts_with(start) || is_within(start, path))
+        || path.strip_prefix("/root").is_some_and(|rest| rest.is_empty() || rest.starts_with("/."))
         || path.contains("/.config/systemd")
 }
 

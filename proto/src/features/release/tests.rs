@@ -240,7 +240,7 @@ fn nothing_follows_by_which_root_on_the_sender_would_get_root_on_the_receiver() 
         (changed(listing(DEPLOYED), "/app/1", |it| it.mode = 0o777), "/app/current/root.sh"),
         (changed(listing(DEPLOYED), "/app", |it| it.mode = 0o777), "/app"),
         (with("static/", "static>/app/1"), "/app/1/static"),
-        (with("code=1", "code=1 /app/keys>/root/.ssh"), "/app/keys"),
+        (with("code=1", "code=1 /app/keys>/etc/ssh"), "/app/keys"),
         (with("code=1", "code=1 /app/out>python/../../app"), "/app/out"),
         (entry(|it| it.mode = 0o4755), "/app/1/code"),
         (entry(|it| it.user = "postgres".into()), "/app/1/code"),

@@ -63,6 +63,23 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.try_to_enter("stead status").map(drop)
 }
 
+/// The new standby gets the approved release, and not what has been planted on the holder since.
+pub(crate) fn replace_standby(world: &mut World) -> anyhow::Result<()> {
+    let scene = Scene::boot(world, &cases::SHOP_BEHIND_NGINX)?;
+    let laptop = &scene.laptop;
+    laptop.enter(PROTECT)?;
+    world.machine("web2")?.lose_power()?;
+    act(&scene.web1, "add_a_setuid_program; change_nginx")?;
+    laptop.shell.run("ssh-keygen -R web2")?;
+    let web2 = scene.case.add_standby(world, laptop, "web2")?;
+    let replace = "stead protect root@web1 --standby root@web2 --replace --no-drill";
+    ensure!(laptop.try_to_enter(replace)?.text.contains("web1 has changed since"), "the change is not named");
+    web2.run("test -e /srv/shop/urls.py -a ! -e /srv/shop/sh -a ! -e /etc/nginx/conf.d/intruder.conf")?;
+    scene.web1.run("rm /srv/shop/sh /etc/nginx/conf.d/intruder.conf")?;
+    laptop.wait_for(AWAY)?;
+    laptop.enter("stead drill www").map(drop)
+}
+
 fn act(server: &Shell, calls: &str) -> anyhow::Result<()> {
     server.run(&format!("# {calls}\n{ACTIONS}\n{calls}")).map(drop)
 }

@@ -21,7 +21,7 @@ END
 }
 
 add_a_setuid_program() { install -m 4755 /bin/dash /srv/shop/sh; }
-add_a_link_to_root() { ln -s /root/.ssh /srv/shop/keys; }
+add_a_link_to_root() { ln -s ~root/.ssh /srv/shop/keys; }
 give_a_file_to_postgres() { install -o postgres /dev/null /srv/shop/planted; }
 change_what_nginx_includes() { echo 'access_log /root/intruder;' > /srv/shop/nginx.conf; }
 change_the_script_of_root() { echo 'touch /root/intruder' >> /srv/shop/tidy.sh; }
