@@ -3,14 +3,19 @@
 use super::runner::{AGAIN, wait};
 use super::steps::{COPIED_WITHIN, Steps, name};
 use crate::agreement::Agreement;
+use crate::commands::shared::change::until_within;
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
 use crate::features::backup::command::run::{RunArgs, run};
 use crate::features::release::rehearsals;
 use crate::words::terminal_safe;
+use std::time::Duration;
 use stead_proto::features::backup::{BackupSeen, BackupStep, offsite};
 use stead_proto::features::release::rehearsal::Verdict;
 use stead_proto::id::Name;
+
+/// For the pause after a failed rehearsal, and the next one.
+const RETRIED_WITHIN: Duration = Duration::from_secs(300);
 
 impl Steps<'_> {
     pub(super) async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
@@ -50,13 +55,16 @@ impl Steps<'_> {
 
     /// A drill would show its failure to the visitors.
     pub(super) async fn wait_for_rehearsal(&self, session: &Session) -> Result<(), Failure> {
-        let is_decided = |verdict: &Verdict| {
-            matches!(verdict, Verdict::Passed(_) | Verdict::Failed { is_lasting: true, .. })
-        };
         let have_ended = |mesh: &Agreement<'_>| {
-            rehearsals::of(mesh).iter().all(|it| is_decided(&it.verdict) || it.is_put_off)
+            rehearsals::of(mesh).iter().all(|it| it.verdict != Verdict::Due || it.is_put_off)
         };
         wait(session, COPIED_WITHIN, "the standby has rehearsed with its own copy", have_ended).await?;
+        let are_final = |mesh: &Agreement<'_>| {
+            rehearsals::of(mesh)
+                .iter()
+                .all(|it| !matches!(it.verdict, Verdict::Failed { is_lasting: false, .. }))
+        };
+        until_within(session, RETRIED_WITHIN, "waiting until the standby has tried again", are_final).await;
         let answers = session.ask().await;
         for standby in rehearsals::of(&Agreement::of(&answers)) {
             if let Verdict::Failed { why, .. } = &standby.verdict {

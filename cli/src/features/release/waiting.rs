@@ -18,7 +18,7 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(120);
 /// Waits for the sync with this log index, and returns how the servers differ afterwards.
 pub(super) async fn finish(session: &Session, from: NodeId, index: Option<u64>) -> Result<Releases, Failure> {
     let mut interruption = Interruption::catch_signals(session)?;
-    let ended = interruption.unless_received(wait_and_compare(session, from, index)).await;
+    let ended = interruption.unless_received(Box::pin(wait_and_compare(session, from, index))).await;
     ended.unwrap_or_else(|| Err(goes_on("interrupted")))
 }
 

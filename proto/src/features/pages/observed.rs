@@ -281,7 +281,7 @@ impl EndpointPages {
                 );
             }
         }
-        // A cold standby has no pages, but its forwarder accepts connections.
+        // A cold standby has no pages, and perhaps no web server. But its forwarder passes visitors on.
         let Context { me, state, peer_table, .. } = view.context;
         if forwards
             && view.endpoint.arrives_at_servers()
@@ -290,9 +290,10 @@ impl EndpointPages {
         {
             let is_up = |node: &NodeId| *node != me && peer_table.fresh_report(now, *node).is_some();
             for node in state.candidates().into_iter().filter(is_up) {
-                let ports =
-                    self.records.iter().filter(|record| !record.has_failed()).map(|record| record.page.port);
-                wanted.extend(ports.map(|port| Entrance { node, port, is_forwarded: false }));
+                let pages =
+                    self.records.iter().filter(|record| !record.has_failed()).map(|record| &record.page);
+                let ports = pages.filter(|page| page.protocol != Protocol::Unknown).map(|page| page.port);
+                wanted.extend(ports.map(|port| Entrance { node, port, is_forwarded: true }));
             }
         }
         let Entrance { node, port, is_forwarded } = self.entrances.begin(now, &wanted)?;

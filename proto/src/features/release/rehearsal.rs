@@ -105,12 +105,13 @@ impl State {
             return Verdict::Due;
         };
         let mut blocked =
-            holder.into_iter().flat_map(|holder| holder.pages.values()).flat_map(|seen| &seen.blocked);
+            holder.into_iter().flat_map(|holder| holder.pages.values()).flat_map(|seen| &seen.unforwarded);
         match (&last.failure, blocked.find(|(node, _)| *node == report.from)) {
             (Some(why), _) => Verdict::Failed { why: why.clone(), is_lasting: last.failures > 1 },
             (None, Some((_, port))) => {
                 let why = format!("port {port} cannot be reached from outside. Check its firewalls");
-                Verdict::Failed { why, is_lasting: true }
+                // A forwarder that has just started looks the same.
+                Verdict::Failed { why, is_lasting: false }
             }
             (None, None) => Verdict::Passed(last.unix_ms),
         }

@@ -28,6 +28,8 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
         let said = laptop.wait_for("{ stead rehearse || true; } | grep 'web2 has failed its rehearsal'")?;
         println!("after {} s: {said}", begun.elapsed().as_secs());
         laptop.shell.run(&format!("{{ ! {AWAY}; }} | grep 'web2 has failed its rehearsal'"))?;
+        // No release has the files of a package.
+        web2.run("[ ! -e shipped ] || mv shipped /usr/share/wordpress/wp-content/themes")?;
         match repair {
             Some(repair) => web2.run(&[FUNCTIONS, WHILE_STOPPED, repair].concat())?,
             None => laptop.enter("stead sync --from web1")?,
