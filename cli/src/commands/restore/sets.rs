@@ -105,6 +105,17 @@ impl Chosen {
 mod tests {
     use super::*;
 
+    /// The sample is from a test machine, and is never edited.
+    #[test]
+    fn a_set_of_an_earlier_release_is_read_whole() {
+        let chosen = Chosen::parse(include_str!("set-of-0.23.0.json"), 0).unwrap();
+        let files = ["postgresql", "uploads"]
+            .map(|name| chosen.dump_of(&name.parse().unwrap()).unwrap().file.clone());
+        assert_eq!(files, ["dump.sql", "dump.tar"]);
+        assert!(chosen.is_signed && chosen.set.tokens.contains_key("/etc/stead/dns.token"));
+        assert_eq!((&*chosen.description.system, chosen.description.enabled_units.len()), ("debian 13", 3));
+    }
+
     #[test]
     fn a_time_takes_no_set_from_after_it() {
         let json = r#"[{"short_id": "late", "time": "1970-01-01T03:00:00.5+01:00", "tags": ["set", "bytes=2"]},
