@@ -42,6 +42,11 @@ pub struct Description {
 }
 
 impl Description {
+    #[must_use]
+    pub fn has_compose_project(&self) -> bool {
+        self.creations.iter().any(|words| words.starts_with(&["docker".into(), "compose".into()]))
+    }
+
     /// Adds what only the server can tell.
     pub async fn complete(
         self,

@@ -219,6 +219,12 @@ mod tests {
     }
 
     #[test]
+    fn no_other_run_reads_the_place_while_a_part_is_unpacked() {
+        let lines = r#"place() { :; }; with_part id file sh -c 'flock --nonblock keys.lock true || echo locked' < /dev/null"#;
+        assert_eq!(run(&SampleServer::with(&[]), lines).unwrap(), "locked\n");
+    }
+
+    #[test]
     fn data_replaces_what_was_there_and_is_unpacked_through_no_link() {
         let server = SampleServer::with(&[("new/photo", "new"), ("uploads/old", ""), ("etc/passwd", "root")]);
         let unpack = |to: &str| {

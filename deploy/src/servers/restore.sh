@@ -33,8 +33,10 @@ open_ufw() {
     for rule; do ufw allow "$rule" > /dev/null || exit; done
 }
 
+# A step of an interrupted run goes on without its caller, and may unpack another set. So this waits for it.
 open_place() {
     secrets=$(cat)
+    exec 9> "$keys.lock" && flock 9 || exit
     trap 'rm -rf "$keys"' EXIT
     trap exit HUP PIPE TERM
     rm -rf "$keys"

@@ -25,6 +25,7 @@ use crate::laptop;
 use crate::sites::{SHOP, THREE_APPLICATIONS, WORDPRESS};
 use crate::world::World;
 use protect::cases;
+use protect::restored::Place;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
@@ -350,16 +351,19 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "restore-shop",
         "All servers are lost, and `stead restore` brings Django and PostgreSQL back from S3",
         cases::SHOP_AND_CLOUD_IMAGES,
-        |world| protect::restored::play(world, &cases::SHOP_BEHIND_NGINX),
+        |world| protect::restored::play(world, &cases::SHOP_BEHIND_NGINX, Place::S3),
     ),
-    on_trixie("restore-blog", "The same for Debian's WordPress", cases::BLOG_AND_CLOUD_IMAGES, |world| {
-        protect::restored::play(world, &cases::BLOG)
-    }),
+    on_trixie(
+        "restore-blog",
+        "The same for Debian's WordPress, from SFTP and after an interrupted run",
+        cases::BLOG_AND_CLOUD_IMAGES,
+        |world| protect::restored::play(world, &cases::BLOG, Place::Sftp),
+    ),
     on_trixie(
         "restore-compose",
         "The same for WordPress in Compose",
         cases::COMPOSE_BLOG_AND_CLOUD_IMAGES,
-        |world| protect::restored::play(world, &cases::COMPOSE_BLOG),
+        |world| protect::restored::play(world, &cases::COMPOSE_BLOG, Place::S3),
     ),
     on_trixie(
         "story",

@@ -80,18 +80,14 @@ struct Preparation {
 }
 
 pub(super) fn run(args: &DeployArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
-    let ended = runtime.block_on(async {
+    super::shared::session::run_to_end(async {
         tokio::select! {
             ended = deploy(args, global, output) => output.finish(&ended?),
             _ = tokio::signal::ctrl_c() => Err(Failure::Failed(
                 "interrupted; run the same command again to continue".into(),
             )),
         }
-    });
-    runtime.shutdown_background();
-    ended
+    })
 }
 
 pub(super) async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<Deployed, Failure> {

@@ -185,11 +185,7 @@ pub(super) struct ProtectArgs {
 }
 
 pub(super) fn run(args: &ProtectArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
-    let ended = runtime.block_on(protect(args, global, output));
-    runtime.shutdown_background();
-    ended
+    super::shared::session::run_to_end(protect(args, global, output))
 }
 
 async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {

@@ -8,7 +8,6 @@ use stead_deploy::servers::application::making_container;
 use stead_deploy::servers::rehearsal::{Part, Recipe};
 use stead_node::base::container_definition::{Definition, path_for};
 use stead_proto::cron;
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::scope::Scope;
 use stead_proto::site::Site;
 use stead_proto::site::values::is_within;
@@ -42,15 +41,12 @@ pub(super) fn database_units(site: &Site) -> impl Iterator<Item = &str> {
 fn units(site: &Site, survey: &Survey) -> Vec<String> {
     let of_release = site.release.iter().flat_map(|release| &release.units);
     let running = of_release.filter(|name| survey.units.iter().any(|unit| unit.name == **name));
-    let jobs = site.services.values().filter_map(|service| match &service.job.as_ref()?.target {
-        JobTarget::Unit(name) => Some(name),
-        JobTarget::Container(_) | JobTarget::Check => None,
-    });
     let is_scheduled = |name: &str| {
         let has_timer = survey.units.iter().any(|unit| unit.started == name && unit.name != name);
         name == cron::UNIT || name.ends_with(".timer") || has_timer
     };
-    BTreeSet::from_iter(running.chain(jobs)).into_iter().filter(|name| !is_scheduled(name)).cloned().collect()
+    let all = BTreeSet::from_iter(running.map(String::as_str).chain(site.job_units()));
+    all.into_iter().filter(|name| !is_scheduled(name)).map(String::from).collect()
 }
 
 fn add_data(recipe: &mut Recipe, site: &Site, survey: &Survey) {

@@ -9,7 +9,7 @@ mod steps;
 
 use super::protect::vacancy::Vacancy;
 use super::shared::change::confirm;
-use super::shared::session::ms;
+use super::shared::session::{ms, run_to_end};
 use crate::exit::{Exit, Failure};
 use crate::features::backup::section::{OFFSITE_KEY, OFFSITE_PASSWORD};
 use crate::output::{Output, note};
@@ -40,6 +40,8 @@ work. The result is an ordinary server without stead, which `stead protect` can 
 It needs the place's password in RESTIC_PASSWORD, and for S3 a key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without them, it
 reads offsite.password and offsite.key in this directory. After a break-in, choose a time before it with --at.
 
+It exits with 3 if the main page works, but some data, another name, a unit or the change of the domain does not.
+
 Examples:
   stead restore root@new --from s3:https://s3.example.com/backups
   stead restore root@new --from s3:https://s3.example.com/backups --list
@@ -54,7 +56,7 @@ pub(super) struct RestoreArgs {
     /// Take the last backup up to this time, in UTC unless it has an offset [default: the newest]
     #[arg(long, value_name = "TIME", value_parser = arg_values::moment)]
     at: Option<u64>,
-    /// Only list the backups; the server gets restic for that
+    /// Only list the backups; an empty server gets restic for that
     #[arg(long, conflicts_with = "at")]
     list: bool,
     /// Leave the domain as it is, as for a trial
@@ -78,16 +80,12 @@ pub(super) struct RestoreArgs {
 }
 
 pub(super) fn run(args: &RestoreArgs, output: &Output) -> Result<Exit, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
-    let ended = runtime.block_on(async {
+    run_to_end(async {
         tokio::select! {
             ended = Box::pin(restore(args, output)) => ended,
             _ = tokio::signal::ctrl_c() => Err(Failure::Failed(format!("interrupted. {AGAIN}"))),
         }
-    });
-    runtime.shutdown_background();
-    ended
+    })
 }
 
 async fn restore(args: &RestoreArgs, output: &Output) -> Result<Exit, Failure> {
@@ -100,12 +98,15 @@ async fn restore(args: &RestoreArgs, output: &Output) -> Result<Exit, Failure> {
         password: password.trim(),
         key: key.as_deref().map(String::as_str),
     };
-    if let Some(what) = server.in_use_by.as_ref().filter(|_| !args.list)
+    let needed: &[&str] = if args.list { &["restic"] } else { &["restic", "curl"] };
+    let missing = supplies::missing_programs(&server.host, needed).await.map_err(failed)?;
+    let only_reads = args.list && missing.is_empty();
+    if let Some(what) = server.in_use_by.as_ref().filter(|_| !only_reads)
         && !place.is_unfinished().await.map_err(failed)?
     {
         return Err(refused(&format!("{} is not empty: it has {what}. Use a fresh server", args.server)));
     }
-    for program in supplies::missing_programs(&server.host, &["restic", "curl"]).await.map_err(failed)? {
+    for program in missing {
         progress::during(&format!("installing {program}"), supplies::install(&server.host, &program))
             .await
             .map_err(failed)?;
@@ -137,21 +138,22 @@ async fn restore(args: &RestoreArgs, output: &Output) -> Result<Exit, Failure> {
     }
     confirm(&question, args.yes).await?;
     progress::show_without_terminal();
-    let mut next_steps = steps::take_all(&place, &server, &chosen).await?;
+    let broken = steps::take_all(&place, &server, &chosen).await?;
     let pointed =
         if is_pointed { domain::point(&chosen, &addresses, args.dns_token.as_deref()).await } else { Ok(()) };
+    let mut next_steps = Vec::new();
     if let Err(why) = &pointed {
-        next_steps.insert(
-            0,
-            format!("Point {} to {shown} yourself. stead could not: {}.", list(&names), terminal_safe(why)),
-        );
+        let why = terminal_safe(why);
+        next_steps.push(format!("Point {} to {shown} yourself. stead could not: {why}.", list(&names)));
     }
+    next_steps.extend(output::repairs(&chosen, &broken));
+    let complete = next_steps.is_empty();
     next_steps.extend(output::next_steps(&chosen, server.has_ufw));
     output.finish(&Restored {
         server: args.server.clone(),
         data_unix_ms: chosen.data_unix_ms(),
         pointed: names.iter().filter(|_| is_pointed && pointed.is_ok()).map(|name| (*name).into()).collect(),
-        has_failed: pointed.is_err(),
+        complete,
         next_steps,
         took_ms: ms(begun.elapsed()),
     })

@@ -23,9 +23,8 @@ pub(super) struct Restored {
     pub(super) data_unix_ms: u64,
     /// The names that point to the server now.
     pub(super) pointed: Vec<String>,
-    /// Whether the domain should have changed, and has not.
-    #[serde(skip)]
-    pub(super) has_failed: bool,
+    /// Whether all data is back, all runs, and the domain has changed as was asked. Otherwise the first steps say what is missing.
+    pub(super) complete: bool,
     /// The most urgent first.
     pub(super) next_steps: Vec<String>,
     pub(super) took_ms: u64,
@@ -59,10 +58,12 @@ impl Outcome for Restored {
         let domain = if self.pointed.is_empty() {
             "The domain does not point to it.".into()
         } else {
-            format!("It has the addresses of {}.", list(&self.pointed))
+            format!("The DNS records of {} point to it now.", list(&self.pointed))
         };
+        let warning =
+            if self.complete { "" } else { "The restore is NOT complete: see the first steps below. " };
         format!(
-            "\n{} serves the site as it was on {}. {domain} That took {}.\n\nNext:\n- {}\n",
+            "\n{warning}{} serves the site as it was on {}. {domain} That took {}.\n\nNext:\n- {}\n",
             self.server,
             date(self.data_unix_ms),
             span(self.took_ms),
@@ -71,12 +72,16 @@ impl Outcome for Restored {
     }
 
     fn exit(&self) -> Exit {
-        if self.has_failed { Exit::Degraded } else { Exit::Ok }
+        if self.complete { Exit::Ok } else { Exit::Degraded }
     }
 }
 
-pub(super) fn next_steps(chosen: &Chosen, has_ufw: bool) -> Vec<String> {
+/// What the operator must do before the site is whole. `broken` are the pages, units and containers that do not work.
+pub(super) fn repairs(chosen: &Chosen, broken: &[String]) -> Vec<String> {
     let (site, mut steps) = (&chosen.site, Vec::new());
+    if !broken.is_empty() {
+        steps.push(terminal_safe(&format!("Repair {}, which did not work.", list(broken))));
+    }
     let is_loaded = |name| {
         site.databases
             .get(name)
@@ -100,15 +105,16 @@ pub(super) fn next_steps(chosen: &Chosen, has_ufw: bool) -> Vec<String> {
             spec.port
         ));
     }
-    steps.push(
+    steps
+}
+
+/// What follows each restore.
+pub(super) fn next_steps(chosen: &Chosen, has_ufw: bool) -> Vec<String> {
+    let (site, lacks) = (&chosen.site, if has_ufw { "no backup" } else { "no firewall and no backup" });
+    let mut steps = vec![
         "After a break-in, close the way in first, and change each secret that the old servers had.".into(),
-    );
-    steps.extend((!has_ufw).then(|| {
-        "This server has no firewall and no backup. `stead protect` gives it both, with a new --out.".into()
-    }));
-    steps.extend(
-        has_ufw.then(|| "This server has no backup. Run `stead protect` again, with a new --out.".into()),
-    );
+        format!("This server has {lacks}. Run `stead protect` again, with a new --out."),
+    ];
     if !chosen.description.people.trim().is_empty() {
         steps.push("The accounts of people have no password and no SSH key. Give them new ones.".into());
     }

@@ -117,6 +117,19 @@ mod tests {
     }
 
     #[test]
+    fn missing_data_and_a_failed_unit_need_a_repair() {
+        use super::super::output::repairs;
+        let mut chosen = Chosen::parse(include_str!("set-of-0.23.0.json"), 0).unwrap();
+        assert_eq!(repairs(&chosen, &[]), [""; 0]);
+        assert_eq!(
+            repairs(&chosen, &["worker.service".into()]),
+            ["Repair worker.service, which did not work."]
+        );
+        chosen.set.dumps.pop_last();
+        assert!(repairs(&chosen, &[])[0].starts_with("The data of uploads is NOT restored."));
+    }
+
+    #[test]
     fn a_time_takes_no_set_from_after_it() {
         let json = r#"[{"short_id": "late", "time": "1970-01-01T03:00:00.5+01:00", "tags": ["set", "bytes=2"]},
                        {"short_id": "early", "time": "1970-01-01T01:00:00Z", "tags": ["set", "bytes=1"]}]"#;

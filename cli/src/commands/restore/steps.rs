@@ -7,14 +7,13 @@ use crate::exit::Failure;
 use crate::features::release::page_comparison::{front_pages, works};
 use crate::output::note;
 use crate::progress::during;
-use crate::words::{lines_for_terminal, list, terminal_safe};
+use crate::words::lines_for_terminal;
 use std::time::{Duration, Instant};
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::application::{self, Afterwards};
 use stead_deploy::servers::dependents::{Dependents, Part};
 use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::restore::Restore;
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::release::scope::Scope;
 
 /// For the application to start.
@@ -30,7 +29,7 @@ struct Steps<'a> {
     units: Vec<&'a str>,
 }
 
-/// Returns what the operator should look at.
+/// Returns the other front pages, the units and the containers that do not work.
 pub(super) async fn take_all(
     place: &Restore<'_>,
     server: &Vacancy,
@@ -54,11 +53,7 @@ pub(super) async fn take_all(
         )));
     }
     place.finish().await.map_err(failed)?;
-    let broken = [failing, place.failed(&steps.units).await.map_err(failed)?].concat();
-    Ok(Vec::from_iter(
-        (!broken.is_empty())
-            .then(|| terminal_safe(&format!("Look at {}, which did not work.", list(&broken)))),
-    ))
+    Ok([failing, place.failed(&steps.units).await.map_err(failed)?].concat())
 }
 
 impl Steps<'_> {
@@ -66,10 +61,9 @@ impl Steps<'_> {
         let (Chosen { description, site, .. }, host) = (self.chosen, self.place.host);
         self.place.begin(description).await?;
         if !description.docker_root.is_empty() {
-            let has_projects =
-                description.creations.iter().any(|words| words.get(1).is_some_and(|word| word == "compose"));
+            let plugins = if description.has_compose_project() { "compose" } else { "" };
             let packages = Vec::from_iter(description.docker_packages.iter().map(String::as_str));
-            application::install_docker(host, if has_projects { "compose" } else { "" }, &packages).await?;
+            application::install_docker(host, plugins, &packages).await?;
             self.place.expect_docker_root(&description.docker_root).await?;
         }
         if site.databases.values().any(|spec| spec.installation.own_unit().is_some()) {
@@ -135,11 +129,8 @@ impl Steps<'_> {
                 .open_ufw(&Vec::from_iter(site.endpoints.values().flat_map(|spec| &spec.ports).copied()))
                 .await?;
         }
-        let jobs = site.services.values().filter_map(|service| match &service.job.as_ref()?.target {
-            JobTarget::Unit(name) => Some(name.as_str()),
-            JobTarget::Container(_) | JobTarget::Check => None,
-        });
-        self.place.start_units(&description.enabled_units, &Vec::from_iter(jobs), substitute.as_deref()).await
+        let jobs = Vec::from_iter(site.job_units());
+        self.place.start_units(&description.enabled_units, &jobs, substitute.as_deref()).await
     }
 
     async fn failing_pages(&self) -> Result<Vec<String>, RemoteError> {

@@ -260,26 +260,29 @@ pub(crate) fn on_runtime(
     session: Session,
     command: impl AsyncFnOnce(&Session) -> Result<Exit, Failure>,
 ) -> Result<Exit, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
-    let ended = runtime.block_on(async {
+    run_to_end(async {
         tokio::select! {
             // Poll the command first: for some commands Ctrl-C is the normal exit.
             biased;
             ended = command(&session) => ended,
             () = ctrl_c(&session) => Err(interrupted(&session)),
         }
-    });
+    })
+}
+
+/// Runs a command's work on this thread.
+pub(crate) fn run_to_end<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(work);
     // DNS lookups cannot be cancelled, and must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-/// Runs work that needs no mesh.
+/// The same for work with any error.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, impl ToString>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(error.to_string()))?;
-    runtime.block_on(work).map_err(|error| Failure::Failed(error.to_string()))
+    run_to_end(async { work.await.map_err(|error| Failure::Failed(error.to_string())) })
 }
 
 /// Completes on Ctrl-C, unless the command handles signals itself.

@@ -18,7 +18,6 @@ use stead_deploy::servers::rehearsal::{Part, Rehearsal};
 use stead_deploy::servers::standby::{Found, Standby};
 use stead_node::features::release::rehearsal::{Order, UNIT};
 use stead_proto::cron;
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::{Aspect, Protocol};
 use stead_proto::site::Site;
 
@@ -125,15 +124,11 @@ fn standby_of(site: &Site) -> Standby {
         standby.database_containers.extend(installation.bridged().map(|it| it.container.clone()));
     }
     // A scheduled job has no part in a page.
-    let units = Vec::from_iter(site.release.iter().flat_map(|release| &release.units));
-    let runs_always = |name: &&String| *name != cron::UNIT && !name.ends_with(".timer");
-    for job in site.services.values().filter_map(|service| service.job.as_ref()) {
-        match &job.target {
-            JobTarget::Unit(name) => standby.job_units.extend(Some(name).filter(runs_always).cloned()),
-            JobTarget::Container(name) => standby.containers.push(name.clone()),
-            JobTarget::Check => {}
-        }
-    }
-    standby.other_units = units.into_iter().filter(runs_always).cloned().collect();
+    let runs_always = |name: &&str| *name != cron::UNIT && !name.ends_with(".timer");
+    let of_release = site.release.iter().flat_map(|release| &release.units).map(String::as_str);
+    standby.job_units = site.job_units().filter(runs_always).map(String::from).collect();
+    standby.other_units = of_release.filter(runs_always).map(String::from).collect();
+    standby.containers =
+        site.endpoints.keys().flat_map(|name| site.containers_of(name)).map(String::from).collect();
     standby
 }

@@ -44,7 +44,13 @@ impl Site {
         self.holder_services(endpoint).filter(|(_, target)| **target != JobTarget::Check)
     }
 
-    /// The names of those that are containers.
+    /// The units among the jobs of all endpoints.
+    pub fn job_units(&self) -> impl Iterator<Item = &str> {
+        let targets = self.services.values().filter_map(|service| Some(&service.job.as_ref()?.target));
+        targets.filter(|target| matches!(target, JobTarget::Unit(_))).map(JobTarget::name)
+    }
+
+    /// The names of an endpoint's jobs that are containers.
     pub fn containers_of(&self, endpoint: &Name) -> impl Iterator<Item = &str> {
         self.jobs_of(endpoint)
             .filter(|(_, job)| matches!(job, JobTarget::Container(_)))

@@ -1,9 +1,10 @@
-//! All servers and the operator's files are lost. `stead restore` brings the site back from S3, as it was before a web shell.
+//! All servers and the operator's files are lost. `stead restore` brings the site back from its place, as it was before a web shell.
 
 use super::cases::{Case, MOVE_REPOSITORY};
 use super::{BROWSE, PROTECT, Scene};
+use crate::host::until;
 use crate::image::Image;
-use crate::laptop::{HOST, Laptop};
+use crate::laptop::{HOST, Laptop, PATIENCE_SECONDS};
 use crate::world::World;
 use anyhow::ensure;
 use std::time::Instant;
@@ -22,10 +23,25 @@ pub(super) fn add_place(world: &mut World, laptop: &Laptop) -> anyhow::Result<St
     Ok(format!("s3:http://{}:9000/backups", world.machine("cloud")?.address()))
 }
 
-pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()> {
+/// The same for an account with SFTP.
+fn add_account(world: &mut World, laptop: &Laptop) -> anyhow::Result<String> {
+    let key = laptop.shell.run("ssh-keygen -q -t ed25519 -N '' -f offsite.key; cat offsite.key.pub")?;
+    world.add("cloud", &CLOUD)?.run(&format!(
+        "useradd --create-home --home-dir /srv/box --password '*' box; mkdir /srv/box/.ssh; echo '{key}' > /srv/box/.ssh/authorized_keys"
+    ))?;
+    Ok(format!("sftp:box@{}:/srv/box/backups", world.machine("cloud")?.address()))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    S3,
+    Sftp,
+}
+
+pub(crate) fn play(world: &mut World, case: &'static Case, kind: Place) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, case)?;
     let (laptop, site) = (&scene.laptop, case.site);
-    let place = add_place(world, laptop)?;
+    let place = if kind == Place::S3 { add_place(world, laptop)? } else { add_account(world, laptop)? };
     let said = laptop.enter(&format!("{PROTECT} --offsite {place}"))?;
     let password =
         said.lines().find_map(|line| line.trim().strip_prefix("export RESTIC_PASSWORD=")).unwrap_or_default();
@@ -47,7 +63,11 @@ pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     for server in ["web1", "web2", "tiny"] {
         world.machine(server)?.lose_power()?;
     }
-    laptop.shell.run("rm -r .config/stead site.toml *.password dns.token offsite.key")?;
+    laptop.shell.run("rm -r .config/stead site.toml *.password dns.token offsite.key*")?;
+    if kind == Place::Sftp {
+        let key = laptop.shell.run("ssh-keygen -q -t ed25519 -N '' -f offsite.key; cat offsite.key.pub")?;
+        world.machine("cloud")?.shell()?.run(&format!("echo '{key}' > /srv/box/.ssh/authorized_keys"))?;
+    }
     let new = case.add_standby(world, laptop, "new")?;
     new.run(MOVE_REPOSITORY)?;
     let restore = |password: &str, more: &str| {
@@ -55,6 +75,15 @@ pub(crate) fn play(world: &mut World, case: &'static Case) -> anyhow::Result<()>
     };
     ensure!(laptop.try_to_enter(&restore("wrong", ""))?.text.contains("wrong password"));
     laptop.enter(&restore(password, "--list"))?;
+    if kind == Place::Sftp {
+        println!("a run for the newest set is interrupted once it has unpacked the web shell");
+        let first = restore(password, "--yes");
+        laptop.shell.run(&format!(
+            "systemd-run --unit first --same-dir --setenv HOME=/root -p KillSignal=SIGINT env {first}"
+        ))?;
+        until("it has", PATIENCE_SECONDS, || new.run(&format!("ls {}/shell.php", site.uploads)))?;
+        laptop.shell.run("systemctl stop first")?;
+    }
     let begun = Instant::now();
     laptop.enter(&restore(password, &format!("--at '{}'", before.trim())))?;
     println!("the restore took {} s", begun.elapsed().as_secs());
