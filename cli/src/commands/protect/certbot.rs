@@ -3,10 +3,9 @@
 
 use super::compose::Container;
 use super::survey::{Lineage, Survey};
-use stead_deploy::servers::CONFIG_DIR;
+use crate::features::certificates::directory_of;
 use stead_proto::features::certificates::spec::LETS_ENCRYPT;
 use stead_proto::features::jobs::spec::JobTarget;
-use stead_proto::id::Name;
 use stead_proto::site::values::is_plain_path;
 use stead_proto::site::{Reload, Site};
 
@@ -53,7 +52,7 @@ impl Served {
             let (name, spec) = site.certificates.iter().find(|(_, spec)| {
                 spec.certbot == Some(served.live()) || spec.names == served.lineage.names
             })?;
-            Some((spec.directory.clone().unwrap_or_else(|| default_directory(name)), served))
+            Some((directory_of(name, spec), served))
         };
         Self::all(survey).into_iter().filter_map(with_directory).collect()
     }
@@ -96,10 +95,6 @@ impl Served {
             }
         }
     }
-}
-
-fn default_directory(name: &Name) -> String {
-    format!("{CONFIG_DIR}/certificates/{name}")
 }
 
 /// Any other program may end at SIGHUP, and so does a shell that has started nginx.

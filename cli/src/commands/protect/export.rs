@@ -6,6 +6,7 @@ use super::survey::Survey;
 use super::{networks, people, recipe, single};
 use crate::commands::shared::session::block_on;
 use crate::exit::{Exit, Failure};
+use crate::features::certificates::directory_of;
 use crate::output::text;
 use crate::site_file::write;
 use clap::{Args, ValueEnum};
@@ -13,10 +14,10 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use stead_deploy::servers::Host;
 use stead_deploy::servers::application::{self, making_container};
 use stead_deploy::servers::export::{Description, packing_code};
 use stead_deploy::servers::rehearsal::Part;
-use stead_deploy::servers::{CONFIG_DIR, Host};
 use stead_node::base::container_definition::path_for;
 use stead_proto::codec;
 use stead_proto::features::database::spec::cluster_of_unit;
@@ -113,9 +114,7 @@ fn code(site: &Site, survey: &Survey) -> Vec<Part> {
     for (version, name) in recipe::database_units(site).filter_map(cluster_of_unit) {
         parts.push(Part::whole(format!("/etc/postgresql/{version}/{name}")));
     }
-    let certificates = site.certificates.iter().map(|(name, spec)| {
-        spec.directory.clone().unwrap_or_else(|| format!("{CONFIG_DIR}/certificates/{name}"))
-    });
+    let certificates = site.certificates.iter().map(|(name, spec)| directory_of(name, spec));
     // Each may be a link to its present version.
     for path in certificates.chain(site.configuration.values().filter_map(|spec| spec.path.clone())) {
         let real =

@@ -2,7 +2,7 @@
 //!
 //! The holder may be hostile by the time that a standby is replaced, so root writes to no other path there.
 
-use stead_deploy::servers::CONFIG_DIR;
+use crate::features::certificates::directory_of;
 use stead_proto::site::Site;
 use stead_proto::site::values::{is_plain_path, is_within};
 
@@ -14,9 +14,7 @@ pub(super) fn names_directory(site: &Site, directory: &str) -> bool {
 
 /// Whether `own` is the directory of a certificate of the site, and `live` one of certbot's that the release leaves out for it.
 pub(super) fn names_stand_in(site: &Site, own: &str, live: &str) -> bool {
-    let mut directories = site.certificates.iter().map(|(name, spec)| {
-        spec.directory.clone().unwrap_or_else(|| format!("{CONFIG_DIR}/certificates/{name}"))
-    });
+    let mut directories = site.certificates.iter().map(|(name, spec)| directory_of(name, spec));
     directories.any(|directory| directory == own)
         && is_plain_path(live)
         && live.rsplit('/').nth(1) == Some("live")

@@ -3,8 +3,8 @@
 //! **Invariant.** No step has him delete data before he has looked at it.
 
 use crate::agreement::Agreement;
+use crate::features::certificates::directory_of;
 use crate::words::{list, terminal_safe};
-use stead_deploy::servers::CONFIG_DIR;
 use stead_deploy::servers::dependents::Dependents;
 use stead_proto::id::Name;
 use stead_proto::roster::Member;
@@ -31,7 +31,7 @@ pub(super) fn all(agreement: &Agreement<'_>, state: &State, kept: &Kept<'_>) -> 
     }
     steps.extend(for_callers(server, kept.dependents));
     for (name, spec) in &site.certificates {
-        let directory = spec.directory.clone().unwrap_or_else(|| format!("{CONFIG_DIR}/certificates/{name}"));
+        let directory = directory_of(name, spec);
         steps.push(if kept.dependents.of_certbot.contains(&directory) {
             format!("certbot's certificate takes the place of {name} again. Test its renewal on {server}: `certbot renew --dry-run`.")
         } else {
