@@ -92,6 +92,21 @@ fn without_a_recipient_the_answer_is_no() {
 }
 
 #[test]
+fn while_a_server_cannot_move_the_domain_the_answer_is_no() {
+    let incident = Incident {
+        id: 7,
+        matter: IncidentKind::RoutingFailed(sample::name("www")),
+        opened_unix_ms: NOW_UNIX_MS,
+        closed_unix_ms: None,
+        lines: vec![Line { unix_ms: NOW_UNIX_MS, text: "the token is refused".into(), remark: None }],
+        lines_dropped: 0,
+    };
+    let blocks = |incident| findings_of("routing", &[incident], &[]).iter().any(|item| item.blocks);
+    assert!(blocks(incident.clone()));
+    assert!(!blocks(Incident { closed_unix_ms: Some(NOW_UNIX_MS), ..incident }));
+}
+
+#[test]
 fn only_a_drill_makes_up_for_a_failed_drill() {
     let incident = |id, matter, last| {
         let unix_ms = NOW_UNIX_MS - 1_000 + id;

@@ -199,8 +199,12 @@ fn losses(state: &State, from: NodeId, comparisons: &BTreeMap<NodeId, Comparison
             Loss::PerhapsNewer => "may have",
             Loss::Newer => "has",
         };
-        let (node, from) = (state.name_of(*node), state.name_of(from));
-        warnings.push(format!("{node} {has} newer work than {from}. {}", newer::choice(&node, &from)));
+        let choice = newer::choice(state, *node, from);
+        warnings.push(format!(
+            "{} {has} newer work than {}. {choice}",
+            state.name_of(*node),
+            state.name_of(from)
+        ));
     }
     warnings
 }

@@ -44,6 +44,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(
         rehearsals::of(facts.agreement).iter().map(|standby| rehearsal(facts, standby).on(&standby.name)),
     );
+    found.extend(untested_entrances(state));
     let mut parts = facts.statuses().flat_map(|(_, status)| &status.rungs);
     if let Some(part) = parts.find(|part| part.part == PART) {
         let text = format!("In the release, {}.", terminal_safe(&part.cost));
@@ -92,7 +93,7 @@ fn difference(
     let remedy = if comparison.problem.is_some() {
         "Then run `stead sync`.".into()
     } else if changes.iter().any(|(changed, _)| *changed == node) {
-        newer::choice(&name, &other)
+        newer::choice(state, node, comparison.other)
     } else if state.site.follows() && changes.iter().any(|(_, change)| change.waits.is_none()) {
         "It follows by itself in a moment.".into()
     } else if may_be_data(&state.site, comparison) {
@@ -116,7 +117,7 @@ fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
     match &standby.verdict {
         Verdict::Passed(at) if is_current => {
             let text = format!(
-                "{name} has passed a rehearsal of this release on {}, without a network and without a write.",
+                "{name} has passed a rehearsal of this release on {}. That tests pages, but no write, no worker and no call to the outside.",
                 date(*at)
             );
             Unchecked.finding(Kind::Failover, text).remedy("Only `stead drill` moves the real site.")
@@ -133,6 +134,20 @@ fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
                 .remedy("Run `stead rehearse`.")
         }
     }
+}
+
+/// A rehearsal has no network, and only a forwarder answers on a cold standby.
+fn untested_entrances(state: &State) -> Vec<Finding> {
+    let (site, mut found) = (&state.site, Vec::new());
+    for (name, spec) in site.endpoints.iter().filter(|(_, spec)| site.rehearses() && site.is_cold(spec)) {
+        if spec.connector().is_none() && !(spec.forward.is_some() && spec.arrives_at_servers()) {
+            let text =
+                format!("Only a drill shows that the firewalls of a standby let the visitors of {name} in.");
+            let remedy = format!("Run `stead drill {name}` after you have changed a firewall.");
+            found.push(Unchecked.finding(Kind::Failover, text).remedy(remedy).about(name.as_str()));
+        }
+    }
+    found
 }
 
 fn without_copy(facts: &Facts<'_>) -> Option<Finding> {
@@ -176,6 +191,22 @@ mod tests {
     use crate::agreement::Agreement;
     use stead_proto::features::release::listing::Blob;
     use stead_proto::features::release::{Ending, SyncRecord};
+
+    #[test]
+    fn without_forwarding_the_entrance_of_a_cold_standby_is_shown_as_not_checked() {
+        let answers = crate::sample::healthy();
+        let mut state = Agreement::of(&answers).state().unwrap().clone();
+        let mut count = |forward: bool| {
+            let text = format!(
+                "[service.web]\nunit = 'shop'\nrun = 'holder'\n[release]\npaths = ['/srv/shop']\nrehearse = true\n\
+                 [endpoint.www]\nhost = 'www.example.org'\nports = [443]\nservices = ['web']\nforward = {forward}\n\
+                 dns = {{ service = 'cloudflare', zone = 'example.org', token_file = '/etc/stead/dns.token' }}\n"
+            );
+            state.site = crate::site_file::SiteFile::parse("site.toml", &text).unwrap().site;
+            untested_entrances(&state).len()
+        };
+        assert_eq!([count(false), count(true)], [1, 0]);
+    }
 
     #[test]
     fn a_server_that_missed_the_sync_needs_another_one_although_its_release_is_the_same() {

@@ -14,6 +14,9 @@ pub(crate) struct Releases {
     /// Whether the sync could not begin, or has failed on a server.
     #[serde(skip)]
     pub(super) has_failed: bool,
+    /// Whether the standbys rehearse each release.
+    #[serde(skip)]
+    pub(super) is_rehearsed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -38,10 +38,22 @@ pub(super) fn loss(state: &State, node: NodeId, comparison: &Comparison) -> Loss
 }
 
 /// Leaves the direction to the operator: a new server's default settings are newer too.
-pub(super) fn choice(node: &str, other: &str) -> String {
+pub(super) fn choice(state: &State, node: NodeId, other: NodeId) -> String {
+    if let Some(warning) = warning(state, node, other) {
+        return warning;
+    }
+    let (node, other) = (state.name_of(node), state.name_of(other));
     format!(
         "If you have deployed on {node}, run `stead sync --from {node}`. To discard what {node} has, run `stead sync --from {other}`."
     )
+}
+
+/// Takes the place of any advice to copy, while either server may have an intruder.
+fn warning(state: &State, node: NodeId, other: NodeId) -> Option<String> {
+    let suspect = state.name_of([node, other].into_iter().find(|it| state.is_suspect(*it))?);
+    Some(format!(
+        "Somebody else may have changed {suspect}. Copy nothing from it until you have looked: `stead inspect {suspect}`."
+    ))
 }
 
 fn is_ageless(difference: &Difference) -> bool {
@@ -62,10 +74,9 @@ fn has_missed_sync(state: &State, node: NodeId) -> bool {
 /// What to do about a difference.
 pub(super) fn advice(state: &State, node: NodeId, comparison: &Comparison) -> String {
     match loss(state, node, comparison) {
-        Loss::Newer => choice(&state.name_of(node), &state.name_of(comparison.other)),
-        Loss::PerhapsNewer | Loss::NothingNewer => {
-            "`stead sync` shows all differences, and copies if you agree.".into()
-        }
+        Loss::Newer => choice(state, node, comparison.other),
+        Loss::PerhapsNewer | Loss::NothingNewer => warning(state, node, comparison.other)
+            .unwrap_or_else(|| "`stead sync` shows all differences, and copies if you agree.".into()),
     }
 }
 
@@ -115,6 +126,21 @@ mod tests {
             |kind, releases| advice(&synced(&[SOURCE, TARGET]), TARGET, &differing("/a", kind, releases));
         assert!(told(Newer, [2, APPROVED]).contains("`stead sync --from b`"));
         assert!(!told(Changed, [APPROVED, 2]).contains("--from"));
+    }
+
+    #[test]
+    fn no_advice_is_to_copy_from_a_server_that_may_have_an_intruder() {
+        let answers = crate::sample::flooded();
+        let mut state = synced(&[SOURCE, TARGET]);
+        state.incidents = Agreement::of(&answers).state().unwrap().incidents.clone();
+        assert!(state.is_suspect(TARGET));
+        let to_source = Comparison { other: TARGET, ..differing("/a", Changed, [APPROVED, 2]) };
+        for told in [
+            advice(&state, TARGET, &differing("/a", Newer, [2, APPROVED])),
+            advice(&state, SOURCE, &to_source),
+        ] {
+            assert!(told.contains("`stead inspect b`") && !told.contains("stead sync"), "{told}");
+        }
     }
 
     /// The first server was the source of the last sync.

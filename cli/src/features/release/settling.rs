@@ -14,6 +14,8 @@ use stead_proto::id::NodeId;
 const SETTLES_WITHIN: Duration = Duration::from_secs(600);
 /// For the next step to begin.
 const PAUSE_MAX: Duration = Duration::from_secs(90);
+/// For a server to report a change that its comparison has just found.
+const REPORTED_WITHIN: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// Each with words for the operator.
@@ -26,26 +28,24 @@ enum Step {
 /// Returns how each server differs from the holder afterwards.
 pub(crate) async fn compare_when_settled(session: &Session) -> BTreeMap<NodeId, Comparison> {
     // The servers notice a deployment of a moment ago only by this.
-    let (first, what) = (compare_with_holder(session).await, Cell::new(""));
+    let (first, what) = (compare_with_holder(session).await, Cell::new(None));
     let waiting = async {
         let (begun, mut worked_at) = (Instant::now(), Instant::now());
         let mut differs = first.values().any(|comparison| comparison.count > 0);
         while begun.elapsed() < SETTLES_WITHIN && worked_at.elapsed() < PAUSE_MAX {
             let answers = session.ask_again().await;
-            let Some(step) = next_step(&Agreement::of(&answers), differs && begun.elapsed() < 6 * ASK_EVERY)
-            else {
-                break;
-            };
+            let is_unreported = differs && begun.elapsed() < REPORTED_WITHIN;
+            let Some(step) = next_step(&Agreement::of(&answers), is_unreported) else { break };
             let (Step::Running(words) | Step::Expected(words)) = step;
             if matches!(step, Step::Running(_)) {
                 (worked_at, differs) = (Instant::now(), false);
             }
-            what.set(words);
+            what.set(Some(words));
             tokio::time::sleep(ASK_EVERY).await;
         }
     };
-    progress::during_steps(|| what.get().into(), waiting).await;
-    if what.get().is_empty() { first } else { compare_with_holder(session).await }
+    progress::during_steps(|| what.get().unwrap_or_default().into(), waiting).await;
+    if what.get().is_none() { first } else { compare_with_holder(session).await }
 }
 
 /// `is_unreported` tells of a difference that may be too new for the reports.

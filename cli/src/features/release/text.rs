@@ -15,6 +15,9 @@ pub(super) fn render(releases: &Releases) -> String {
             (Some(SyncResult::Installed), _) => {
                 line(format!("{node} has installed the release, and its pages work."))
             }
+            (Some(_), _) if releases.is_rehearsed => line(format!(
+                "{node} has installed the release, and rehearses it next. `stead away` waits for the result."
+            )),
             (Some(_), _) => line(format!(
                 "{node} has installed the release, but has fetched no page. Test it with `stead drill`."
             )),

@@ -24,6 +24,7 @@ pub(super) fn releases(
             && state.servers_without_approved_release().is_empty(),
         servers: servers.map(server).collect(),
         has_failed: endings.values().any(|ending| matches!(ending, Ending::Failed(_))),
+        is_rehearsed: state.site.rehearses(),
     }
 }
 
