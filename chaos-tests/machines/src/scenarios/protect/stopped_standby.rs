@@ -46,5 +46,16 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     ensure!(scene.visitor.wait_until_served()? == "web2");
     scene.visitor.report("in a takeover during a rehearsal");
     laptop.wait_for("ssh web2 test ! -e /var/lib/stead-rehearsal")?;
-    scene.visitor.check_writes(scene.case.site, &web2)
+    scene.visitor.check_writes(scene.case.site, &web2)?;
+
+    println!("== for comparison, the holder loses power while no rehearsal runs");
+    world.machine("web1")?.boot()?;
+    laptop.wait_for("stead rehearse")?;
+    laptop.wait_for("stead status")?;
+    let holder = scene.visitor.wait_until_served()?;
+    scene.visitor.report("during the return of web1");
+    world.machine(&holder)?.lose_power()?;
+    ensure!(scene.visitor.wait_until_served()? != holder);
+    scene.visitor.report("in a takeover without a rehearsal");
+    Ok(())
 }
