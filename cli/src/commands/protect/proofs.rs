@@ -19,7 +19,8 @@ const RETRIED_WITHIN: Duration = Duration::from_secs(300);
 
 impl Steps<'_> {
     pub(super) async fn prove_backups(&self, session: &Session) -> Result<(), Failure> {
-        self.prove(session, &Vec::from_iter(self.site().backups.keys().cloned())).await
+        self.prove(session, &Vec::from_iter(self.site().backups.keys().cloned()), "the backups are proven")
+            .await
     }
 
     /// It begins only with the operator's own file.
@@ -27,10 +28,12 @@ impl Steps<'_> {
         if self.site().offsite.is_none() {
             return Ok(());
         }
-        self.prove(session, &[name(offsite::NAME)?]).await
+        self.prove(session, &[name(offsite::NAME)?], "the whole site is at the offsite place, and read back")
+            .await
     }
 
-    async fn prove(&self, session: &Session, names: &[Name]) -> Result<(), Failure> {
+    /// `goal` completes "waiting until …".
+    async fn prove(&self, session: &Session, names: &[Name], goal: &str) -> Result<(), Failure> {
         let is_any = |mesh: &Agreement<'_>, name: &Name, is_so: fn(&BackupSeen) -> bool| {
             let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
             nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
@@ -40,10 +43,7 @@ impl Steps<'_> {
             is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
                 && !is_any(mesh, name, |seen| seen.problem.is_some() && seen.step != BackupStep::Idle)
         };
-        wait(session, COPIED_WITHIN, "the backups are proven", |mesh| {
-            names.iter().all(|name| has_ended(mesh, name))
-        })
-        .await?;
+        wait(session, COPIED_WITHIN, goal, |mesh| names.iter().all(|name| has_ended(mesh, name))).await?;
         for name in names {
             if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
                 let args = RunArgs { backup: name.clone(), prove: true };

@@ -128,6 +128,9 @@ fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
                 .finding(Kind::Failover, text)
                 .remedy(rehearsals::remedy(name))
         }
+        Verdict::Due if standby.is_running => Risk
+            .finding(Kind::Failover, format!("{name} is still rehearsing this release."))
+            .remedy("Wait for the result."),
         Verdict::Passed(_) | Verdict::Due => {
             let cause = standby.obstacle.map(|why| format!(" It {why}.")).unwrap_or_default();
             Risk.finding(Kind::Failover, format!("{name} has not rehearsed this release yet.{cause}"))
