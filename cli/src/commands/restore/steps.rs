@@ -15,6 +15,7 @@ use stead_deploy::servers::dependents::{Dependents, Part};
 use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::restore::Restore;
 use stead_proto::features::release::scope::Scope;
+use stead_proto::site::Site;
 
 /// For the application to start.
 const WORKS_WITHIN: Duration = Duration::from_secs(180);
@@ -53,7 +54,15 @@ pub(super) async fn take_all(
         )));
     }
     place.finish().await.map_err(failed)?;
-    Ok([failing, place.failed(&steps.units).await.map_err(failed)?].concat())
+    let mut stopped = place.failed(&steps.units).await.map_err(failed)?;
+    stopped.retain(|name| steps.units.contains(&name.as_str()) || must_run(site, name));
+    Ok([failing, stopped].concat())
+}
+
+/// Compose also makes containers that run only once, as for a migration. The site does not name those.
+fn must_run(site: &Site, container: &str) -> bool {
+    let mut jobs = site.endpoints.keys().flat_map(|endpoint| site.containers_of(endpoint));
+    site.has_database_in(container) || jobs.any(|name| name == container)
 }
 
 impl Steps<'_> {
@@ -147,5 +156,18 @@ impl Steps<'_> {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_that_runs_only_once_is_no_failure() {
+        let text = "[service.web]\ncontainer = 'cms-web-1'\nrun = 'holder'\n\
+                    [endpoint.www]\naddress = '192.0.2.10'\nports = [443]\nservices = ['web']\n";
+        let site = crate::site_file::SiteFile::parse("site.toml", text).unwrap().site;
+        assert_eq!(["cms-web-1", "cms-migrate-1"].map(|name| must_run(&site, name)), [true, false]);
     }
 }
