@@ -17,6 +17,8 @@ use stead_proto::order::Act;
 
 /// For an obstacle to go away.
 const BEGINS_WITHIN: Duration = Duration::from_secs(60);
+/// For a server to report the release that it has just compared.
+const REPORTED_WITHIN: Duration = Duration::from_secs(10);
 /// The agent ends a rehearsal after three hours.
 const ENDS_WITHIN: Duration = Duration::from_secs(4 * 3_600);
 
@@ -109,6 +111,13 @@ pub(crate) async fn run(session: &Session) -> Result<Rehearsals, Failure> {
     until_within(session, BEGINS_WITHIN, "waiting until the standbys can begin", have_begun).await;
     let have_ended = |mesh: &Agreement<'_>| of(mesh).iter().all(|it| it.answered >= index || is_stuck(it));
     until_within(session, session.timeout().unwrap_or(ENDS_WITHIN), "rehearsing", have_ended).await;
+    // A result counts for the release that a server reports, and the report may still have the one from before a change.
+    let have_verdicts =
+        |mesh: &Agreement<'_>| of(mesh).iter().all(|it| it.answered < index || it.verdict != Verdict::Due);
+    if !have_verdicts(&Agreement::of(&session.ask().await)) {
+        super::compare_with_holder(session).await;
+        until_within(session, REPORTED_WITHIN, "waiting for the result", have_verdicts).await;
+    }
     let result = |standby: Standby| {
         let finished = standby.answered >= index;
         let problem = match standby.verdict {
