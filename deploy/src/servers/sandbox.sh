@@ -92,7 +92,9 @@ prepare_root() {
         [ -d "$mount" ] || continue
         layer=$(mktemp -d -p "$place")
         install -d -m "$(stat -c %a "$mount")" "$layer/changes" "$layer/work"
-        mount -t overlay -o "lowerdir=$mount,upperdir=$layer/changes,workdir=$layer/work" overlay "$root$mount"
+        layers="lowerdir=$mount,upperdir=$layer/changes,workdir=$layer/work"
+        # Without `volatile`, which needs Linux 5.10, the end of the sandbox syncs the whole disk. A takeover may be writing to that.
+        mount -t overlay -o "$layers,volatile" overlay "$root$mount" 2> /dev/null || mount -t overlay -o "$layers" overlay "$root$mount"
         echo "$layer/changes $mount" >> "$place/layers"
     done
     for directory in "$@" /var/log/journal; do

@@ -336,6 +336,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::stopped_standby::play,
     ),
     on_trixie(
+        "standby-rehearsing",
+        "A takeover in the middle of a rehearsal takes at most a second longer than any other",
+        cases::BLOG_IMAGES,
+        protect::stopped_standby::take_over,
+    ),
+    on_trixie(
         "hostile-protected",
         "A web shell and root on a protected site get no root on the standby, and no backup",
         cases::SHOP_AND_CLOUD_IMAGES,
