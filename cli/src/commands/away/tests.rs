@@ -101,7 +101,8 @@ fn while_a_server_cannot_move_the_domain_the_answer_is_no() {
         lines: vec![Line { unix_ms: NOW_UNIX_MS, text: "the token is refused".into(), remark: None }],
         lines_dropped: 0,
     };
-    let blocks = |incident| findings_of("routing", &[incident], &[]).iter().any(|item| item.blocks);
+    let is_cause = |item: &Item| item.blocks && item.finding.kind == FindingKind::Routing;
+    let blocks = |incident| findings_of("status", &[incident], &[]).iter().any(is_cause);
     assert!(blocks(incident.clone()));
     assert!(!blocks(Incident { closed_unix_ms: Some(NOW_UNIX_MS), ..incident }));
 }
