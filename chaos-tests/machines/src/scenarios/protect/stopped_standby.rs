@@ -76,7 +76,8 @@ pub(crate) fn take_over(world: &mut World) -> anyhow::Result<()> {
         laptop.wait_for("stead status")?;
         servers.reverse();
     }
-    let [with, without] = [&took[..2], &took[2..]].map(|times| times.iter().sum::<Duration>() / 2);
+    let (with, without) = took.split_at(2);
+    let [with, without] = [with, without].map(|times| times.iter().sum::<Duration>() / 2);
     ensure!(
         with <= without + DELAY_MAX,
         "a takeover takes {with:.1?} in a rehearsal, and {without:.1?} without"
