@@ -114,19 +114,24 @@ data_below() {
     find_paths "$1/cache" "$1/tmp" "$1/temp" "$1/var" "$1/wp-content/cache" -maxdepth 0 -type d ! -uid 0 ! -empty -print0
 }
 
+# Reads the ages of processes, and prints when the oldest has started. An age would mean a later time with each second of the survey.
+earliest_start() {
+    sort -n | tail -n 1 | { ! read -r age || date --date "$age seconds ago" +@%s.%N; }
+}
+
 # The directories in this one that have no code, and that are named for data, or have changed since a service began to work here.
 written_below() {
-    age=$(find /proc -mindepth 2 -maxdepth 2 -name cwd \( -lname "$1" -o -lname "$1/*" \) -printf '%h/cgroup\n' 2> /dev/null |
-        xargs --no-run-if-empty grep -ls '[.]service$' | cut -d / -f 3 | xargs --no-run-if-empty ps -o etimes= -p | sort -n | tail -n 1)
+    since=$(find /proc -mindepth 2 -maxdepth 2 -name cwd \( -lname "$1" -o -lname "$1/*" \) -printf '%h/cgroup\n' 2> /dev/null |
+        xargs --no-run-if-empty grep -ls '[.]service$' | cut -d / -f 3 | xargs --no-run-if-empty ps -o etimes= -p | earliest_start)
     for line in $(find_paths "$1" -mindepth 1 -maxdepth 1 -xdev -type d ! -name '.*' ! -name node_modules ! -name vendor ! -name 'wp-*' -print0); do
         decode "$line"
         [ -z "$(has_code "$decoded")" ] || continue
         case $(printf '.%s.' "${decoded##*/}" | tr _- ..) in
         *.data.* | *.files.* | *.uploads.* | *.storage.* | *.backup.* | *.backups.*) ;;
         *)
-            [ -n "$age" ] || continue
+            [ -n "$since" ] || continue
             [ -n "$(find "$decoded" -xdev \( -name __pycache__ -o -name uploads -o -name media -o -name storage \) -prune -o \
-                -type f ! -name '*.log' ! -name '*.pid' -newermt "$age seconds ago" -printf 1 -quit 2> /dev/null)" ] || continue
+                -type f ! -name '*.log' ! -name '*.pid' -newermt "$since" -printf 1 -quit 2> /dev/null)" ] || continue
             ;;
         esac
         printf '%s\n' "$line"
@@ -411,7 +416,7 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
     case $newline$homes$newline in *"$newline$home$newline"*) ;; *) continue ;; esac
     # What `pm2 save` has written. The rest there is of one run.
     [ ! -f "$home/.pm2/dump.pm2" ] || say file "$home/.pm2/dump.pm2"
-    age=$(ps -o etimes=,unit= -u "$user" 2> /dev/null | awk '$2 ~ /[.]service$/ && $2 !~ /^user@/ { print $1 }' | sort -n | tail -n 1)
+    since=$(ps -o etimes=,unit= -u "$user" 2> /dev/null | awk '$2 ~ /[.]service$/ && $2 !~ /^user@/ { print $1 }' | earliest_start)
     for path in $(find_paths "$home" -mindepth 1 -maxdepth 1 -type d ! -empty -name '.*' -print0
         for parent in $HIDDEN_PARENTS; do find_paths "$home/$parent" -mindepth 1 -maxdepth 1 -type d ! -empty -print0; done); do
         decode "$path"
@@ -420,8 +425,8 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
         describe "$path"
         # A language, or a program with its libraries.
         if [ -d "$path/bin" ] || [ -d "$path/versions" ] || [ "${path%/*}" = "$home/.local" ]; then say file "$path"; else say hidden "$path"; fi
-        if [ -z "$age" ] || [ "${path%/*}" != "$home/.config" ]; then continue; fi
-        if [ -n "$(find "$path" -type f -newermt "$age seconds ago" -printf 1 -quit)" ]; then say written "$path"; fi
+        if [ -z "$since" ] || [ "${path%/*}" != "$home/.config" ]; then continue; fi
+        if [ -n "$(find "$path" -type f -newermt "$since" -printf 1 -quit)" ]; then say written "$path"; fi
     done
 done
 for engine in $OTHER_ENGINES; do

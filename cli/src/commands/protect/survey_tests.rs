@@ -93,9 +93,11 @@ fn data_among_code_is_found_by_its_name_or_because_the_service_has_written_to_it
     let survey = survey_after(
         r#"mkdir -p /opt/app; cd /opt/app; mkdir app-files notes views logs lib; touch package.json lib/package.json
         touch --date '1 hour ago' app-files/a views/a; chown -R 33 .
-        sleep 20 > /dev/null 2>&1 &
+        # A busy server, on which each search for changes begins late.
+        printf '#!/bin/sh\ncase "$*" in */notes*-newermt*) sleep 4 ;; esac; exec /usr/bin/find "$@"' | install -D /dev/stdin /usr/local/bin/find
+        tail --pid $$ --follow /dev/null > /dev/null 2>&1 &
         echo 0::/system.slice/app.service > /run/cgroup; mount --bind /run/cgroup /proc/$!/cgroup
-        touch --date '1 second' notes/a logs/a.log lib/a; cd /"#,
+        touch --date '3 seconds' notes/a logs/a.log lib/a; cd /"#,
     );
     let plan = plan_for(&survey, None, &[]);
     let data =
