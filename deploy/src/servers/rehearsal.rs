@@ -56,6 +56,8 @@ pub struct Recipe {
     /// The units of the databases outside containers.
     pub databases: Vec<String>,
     pub units: Vec<String>,
+    /// Those that must keep running.
+    pub containers: Vec<String>,
     /// Where Docker keeps its data, if the site has containers.
     pub docker_root: Option<String>,
     pub images: Vec<String>,
@@ -187,13 +189,13 @@ impl<'a> Rehearsal<'a> {
 
     /// The units and containers that do not run.
     pub async fn failed(&self) -> Result<Vec<String>, RemoteError> {
-        let names = self.run("ask what runs", "print_failed", &self.all_units()).await?;
+        let names = self.run("ask what runs", "print_failed", &self.lasting()).await?;
         Ok(names.lines().map(String::from).collect())
     }
 
     /// The last lines of those, or else of all.
     pub async fn logs(&self) -> Result<String, RemoteError> {
-        self.run("read the logs", "print_logs", &self.all_units()).await
+        self.run("read the logs", "print_logs", &self.lasting()).await
     }
 
     /// Stops the site, and moves these paths of it below the standby's directory `seed`.
@@ -210,8 +212,9 @@ impl<'a> Rehearsal<'a> {
             .map(drop)
     }
 
-    fn all_units(&self) -> Vec<&String> {
-        self.recipe.databases.iter().chain(&self.recipe.units).collect()
+    fn lasting(&self) -> Vec<String> {
+        let Recipe { databases, units, containers, .. } = self.recipe;
+        units_and_containers(&[&databases[..], units].concat(), containers)
     }
 
     /// Gives what `command` prints on the live server to `receive KIND` on the standby.
@@ -247,6 +250,12 @@ pub(super) fn inside(script: &Script) -> Script {
 
 pub(super) fn calling(functions: &str, function: &str, words: &[impl AsRef<str>]) -> Script {
     Script::new(functions, &[]).call(function, words)
+}
+
+/// The arguments of `print_failed` and `print_logs`.
+pub(super) fn units_and_containers(units: &[impl AsRef<str>], containers: &[impl AsRef<str>]) -> Vec<String> {
+    let containers = containers.iter().map(|name| format!("/{}", name.as_ref()));
+    units.iter().map(|name| name.as_ref().into()).chain(containers).collect()
 }
 
 pub(super) fn packing(function: &str, parts: &[Part]) -> Vec<String> {
@@ -289,6 +298,16 @@ mod tests {
             find outside seed -type f | sort"#;
         let kept = server.run(&Script::new(SANDBOX, &[]), lines).unwrap();
         assert_eq!(kept, "outside/data/kept\nseed/srv/code/app\nseed/var/lib/docker/volumes/v/photo\n");
+    }
+
+    #[test]
+    fn a_container_that_runs_only_once_is_no_failure_but_a_missing_one_is() {
+        let server = r#"containers() { case $* in *running*) echo cms-web-1 ;; *) echo cms-migrate-1 ;; esac; }
+            systemctl() { case $* in *worker*) echo ActiveState=failed ;; esac; }"#;
+        let names = units_and_containers(&["worker.service", "nginx.service"], &["cms-web", "cms-web-1"]);
+        let lines = format!("{server}\nprint_failed {}", names.join(" "));
+        let failed = SampleServer::with(&[]).run(&Script::new(SITE, &[]), &lines);
+        assert_eq!(failed.unwrap(), "worker.service\ncms-web\n");
     }
 
     #[test]

@@ -80,22 +80,30 @@ containers() {
     [ ! -S /run/docker.sock ] || docker ps --all --format '{{.Names}}' "$@"
 }
 
-# Usage: print_failed UNIT…. Prints those that do not run, and such containers.
+# Usage: print_failed NAME…. Prints those that do not run. A NAME is that of a unit, or a slash and that of a container. Other containers
+# may have ended, as after a migration.
 print_failed() {
+    running=$(containers --filter status=running --filter status=paused)
     for name; do
-        systemctl show --property LoadState,ActiveState,SubState -- "$name" |
-            grep -Eq '=(not-found|masked|bad-setting|failed|auto-restart.*)$' && echo "$name"
+        case $name in
+        /*) printf '%s\n' "$running" | grep -Fqx -- "${name#/}" || echo "${name#/}" ;;
+        *) ! systemctl show --property LoadState,ActiveState,SubState -- "$name" |
+            grep -Eq '=(not-found|masked|bad-setting|failed|auto-restart.*)$' || echo "$name" ;;
+        esac
     done
-    containers --filter status=created --filter status=restarting --filter status=exited --filter status=dead
 }
 
-# Usage: print_logs UNIT…. Of what does not run, or else of all.
+# Usage: print_logs NAME…. Of those that do not run and of all containers that have ended, or else of all.
 print_logs() {
-    names=$(print_failed "$@")
-    if [ -n "$names" ]; then count=3; else count=0; fi
-    for name in ${names:-"$@" $(containers)}; do
+    failed=$(print_failed "$@")
+    if [ -n "$failed" ]; then
+        count=3 names=$({ echo "$failed"; containers --filter status=exited; } | sort -u)
+    else
+        count=0 names=$(printf '%s\n' "$@" | grep -v ^/; containers)
+    fi
+    for name in $names; do
         case $name in
-        *.service | *.socket) journalctl --quiet --unit "$name" --lines 1000 --output cat ;;
+        *.service | *.socket | *.timer) journalctl --quiet --unit "$name" --lines 1000 --output cat ;;
         *) docker logs --tail 1000 "$name" 2>&1 ;;
         esac | extract "$name" $count
     done

@@ -10,7 +10,7 @@ use stead_proto::features::database::spec::{DatabaseSpec, Engine};
 use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 
 use super::export::Description;
-use super::rehearsal::{LONG, SHORT, SITE};
+use super::rehearsal::{LONG, SHORT, SITE, units_and_containers};
 use super::script::{NO_WORDS, Script};
 use super::ssh::{Host, RemoteError, quoted};
 use super::standby::CONTAINERS;
@@ -151,13 +151,14 @@ impl Restore<'_> {
     }
 
     /// Of what does not run, or else of all.
-    pub async fn logs(&self, units: &[&str]) -> Result<String, RemoteError> {
-        self.run("read the logs", "2> /dev/null print_logs", units).await
+    pub async fn logs(&self, units: &[&str], containers: &[&str]) -> Result<String, RemoteError> {
+        self.run("read the logs", "2> /dev/null print_logs", &units_and_containers(units, containers)).await
     }
 
     /// The units and containers that do not run.
-    pub async fn failed(&self, units: &[&str]) -> Result<Vec<String>, RemoteError> {
-        Ok(self.run("ask what runs", "print_failed", units).await?.lines().map(String::from).collect())
+    pub async fn failed(&self, units: &[&str], containers: &[&str]) -> Result<Vec<String>, RemoteError> {
+        let names = units_and_containers(units, containers);
+        Ok(self.run("ask what runs", "print_failed", &names).await?.lines().map(String::from).collect())
     }
 
     pub async fn finish(&self) -> Result<(), RemoteError> {

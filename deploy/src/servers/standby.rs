@@ -54,7 +54,8 @@ impl Standby {
         );
         let mut recipe = Recipe { numbered_data: data, ..Recipe::default() };
         recipe.properties = properties.iter().map(|property| (*property).into()).collect();
-        if !self.containers.is_empty() || !self.database_containers.is_empty() {
+        recipe.containers = [&self.database_containers[..], &self.containers].concat();
+        if !recipe.containers.is_empty() {
             let script = calling("", "docker info --format", &["{{.DockerRootDir}}"]);
             recipe.docker_root = Some(ask("ask Docker", script).await?);
         }

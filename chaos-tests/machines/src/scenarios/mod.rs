@@ -305,6 +305,13 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         cases::SHOP_BEHIND_NGINX_IMAGES,
         protect::rehearsed::play,
     ),
+    // The longest of its group comes first.
+    on_trixie(
+        "life-deployments",
+        "Thirty migrations without `stead sync`, and a power cut after each Yes of `stead away`",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::life::deployments::play,
+    ),
     on_trixie(
         "life-unit",
         "Ordinary acts on a protected Django site and on its twin; then faults that last",
@@ -322,12 +329,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "The same for Miniflux in Compose, behind a shared Traefik",
         cases::SHARED_PROXY_IMAGES,
         |world| protect::life::play(world, &protect::life::OF_SHARED_PROXY),
-    ),
-    on_trixie(
-        "life-deployments",
-        "Thirty migrations without `stead sync`, and a power cut after each Yes of `stead away`",
-        cases::SHOP_BEHIND_NGINX_IMAGES,
-        protect::life::deployments::play,
     ),
     on_trixie(
         "standby-stopped",

@@ -73,6 +73,7 @@ fn add_data(recipe: &mut Recipe, site: &Site, survey: &Survey) {
 fn add_containers(recipe: &mut Recipe, site: &Site, survey: &Survey) {
     let (projects, singles) = (Managed::all(survey, site), single::in_site(survey, site));
     recipe.docker_root = (!projects.is_empty() || !singles.is_empty()).then(|| survey.docker_root.clone());
+    recipe.containers = site.lasting_containers().map(String::from).collect();
     let docker = |verb: &str, words: Vec<String>| verb.split(' ').map(String::from).chain(words).collect();
     for words in networks::made_by_hand(survey, site) {
         recipe.commands.push(docker("docker network create", words));

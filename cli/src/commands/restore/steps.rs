@@ -8,6 +8,7 @@ use crate::features::release::page_comparison::{front_pages, works};
 use crate::output::note;
 use crate::progress::during;
 use crate::words::lines_for_terminal;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use stead_deploy::servers::RemoteError;
 use stead_deploy::servers::application::{self, Afterwards};
@@ -15,12 +16,13 @@ use stead_deploy::servers::dependents::{Dependents, Part};
 use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::restore::Restore;
 use stead_proto::features::release::scope::Scope;
-use stead_proto::site::Site;
 
 /// For the application to start.
 const WORKS_WITHIN: Duration = Duration::from_secs(180);
 /// The same for the other names, once the main one works.
 const OTHERS_WITHIN: Duration = Duration::from_secs(60);
+/// For units and containers to show that they keep running.
+const WATCHED_FOR: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 struct Steps<'a> {
@@ -46,23 +48,33 @@ pub(super) async fn take_all(
     during("loading the data", steps.load_data()).await.map_err(failed)?;
     let complaints = during("starting the site", steps.start(server.has_ufw)).await.map_err(failed)?;
     let failing = during("waiting for the pages", steps.failing_pages()).await.map_err(failed)?;
+    let units = Vec::from_iter(BTreeSet::from_iter(steps.units.iter().copied().chain(site.job_units())));
+    let containers = Vec::from_iter(site.lasting_containers());
     if let Some(main) = front_pages(site).first().filter(|main| failing.contains(main)) {
-        note(&lines_for_terminal(&(complaints + &place.logs(&steps.units).await.map_err(failed)?)));
+        note(&lines_for_terminal(&(complaints + &place.logs(&units, &containers).await.map_err(failed)?)));
         return Err(Failure::Failed(format!(
             "{main} does not work on the new server, so the domain stays as it is. Repair that there and point the domain to it, or try an \
              earlier time with --at. {AGAIN}"
         )));
     }
+    let stopped = during("checking that all keeps running", stopping(place, &units, &containers)).await;
+    let stopped = stopped.map_err(failed)?;
     place.finish().await.map_err(failed)?;
-    let mut stopped = place.failed(&steps.units).await.map_err(failed)?;
-    stopped.retain(|name| steps.units.contains(&name.as_str()) || must_run(site, name));
-    Ok([failing, stopped].concat())
+    Ok(failing.into_iter().chain(stopped).collect())
 }
 
-/// Compose also makes containers that run only once, as for a migration. The site does not name those.
-fn must_run(site: &Site, container: &str) -> bool {
-    let mut jobs = site.endpoints.keys().flat_map(|endpoint| site.containers_of(endpoint));
-    site.has_database_in(container) || jobs.any(|name| name == container)
+/// Looks repeatedly, because a worker that crashes after each start runs some of the time.
+async fn stopping(
+    place: &Restore<'_>,
+    units: &[&str],
+    containers: &[&str],
+) -> Result<BTreeSet<String>, RemoteError> {
+    let (mut stopped, begun) = (BTreeSet::new(), Instant::now());
+    while begun.elapsed() < WATCHED_FOR {
+        tokio::time::sleep(LOOK_EVERY).await;
+        stopped.extend(place.failed(units, containers).await?);
+    }
+    Ok(stopped)
 }
 
 impl Steps<'_> {
@@ -156,18 +168,5 @@ impl Steps<'_> {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_container_that_runs_only_once_is_no_failure() {
-        let text = "[service.web]\ncontainer = 'cms-web-1'\nrun = 'holder'\n\
-                    [endpoint.www]\naddress = '192.0.2.10'\nports = [443]\nservices = ['web']\n";
-        let site = crate::site_file::SiteFile::parse("site.toml", text).unwrap().site;
-        assert_eq!(["cms-web-1", "cms-migrate-1"].map(|name| must_run(&site, name)), [true, false]);
     }
 }

@@ -128,7 +128,6 @@ fn standby_of(site: &Site) -> Standby {
     let of_release = site.release.iter().flat_map(|release| &release.units).map(String::as_str);
     standby.job_units = site.job_units().filter(runs_always).map(String::from).collect();
     standby.other_units = of_release.filter(runs_always).map(String::from).collect();
-    standby.containers =
-        site.endpoints.keys().flat_map(|name| site.containers_of(name)).map(String::from).collect();
+    standby.containers = site.job_containers().map(String::from).collect();
     standby
 }

@@ -52,7 +52,7 @@ pub(super) async fn make_containers(site: &Site) -> Result<(), Error> {
 /// Those of the site's jobs that are in the release.
 fn read_all(site: &Site) -> Result<Vec<(&str, Definition)>, Error> {
     let (scope, mut all) = (Scope::of(site), Vec::new());
-    for name in site.endpoints.keys().flat_map(|endpoint| site.containers_of(endpoint)) {
+    for name in site.job_containers() {
         let path = path_for(name);
         if scope.as_ref().is_some_and(|scope| scope.has(path.as_bytes())) && Path::new(&path).exists() {
             let read = std::fs::read_to_string(&path).and_then(|text| Ok(Definition::parse(&text)?));

@@ -120,10 +120,19 @@ impl Site {
 
     #[must_use]
     pub fn has_database_in(&self, container: &str) -> bool {
-        self.databases.values().any(|spec| match &spec.installation {
-            Installation::Container(name) => name == container,
-            Installation::Bridged(bridged) => bridged.container == container,
-            Installation::Unit(_) | Installation::Directory { .. } | Installation::MySql => false,
+        self.database_containers().any(|name| name == container)
+    }
+
+    /// The containers that run all the time on the holder: those of the databases and of the jobs.
+    pub fn lasting_containers(&self) -> impl Iterator<Item = &str> {
+        self.database_containers().chain(self.job_containers())
+    }
+
+    fn database_containers(&self) -> impl Iterator<Item = &str> {
+        self.databases.values().filter_map(|spec| match &spec.installation {
+            Installation::Container(name) => Some(name.as_str()),
+            Installation::Bridged(bridged) => Some(&bridged.container),
+            Installation::Unit(_) | Installation::Directory { .. } | Installation::MySql => None,
         })
     }
 }

@@ -50,6 +50,11 @@ impl Site {
         targets.filter(|target| matches!(target, JobTarget::Unit(_))).map(JobTarget::name)
     }
 
+    /// The containers among the jobs of all endpoints.
+    pub fn job_containers(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.keys().flat_map(|endpoint| self.containers_of(endpoint))
+    }
+
     /// The names of an endpoint's jobs that are containers.
     pub fn containers_of(&self, endpoint: &Name) -> impl Iterator<Item = &str> {
         self.jobs_of(endpoint)

@@ -12,6 +12,7 @@ use std::time::Instant;
 /// A provider of S3.
 pub(crate) const CLOUD: Image = Image::with("cloud", "restic").and_from_conda("minio-server");
 const KEY: &str = "AWS_ACCESS_KEY_ID=owner AWS_SECRET_ACCESS_KEY=a-long-secret";
+const MAKE_SFTP_KEY: &str = "ssh-keygen -q -t ed25519 -N '' -f offsite.key; cat offsite.key.pub";
 const START_S3: &str = "mkdir -p /srv/s3/backups
     systemd-run -E MINIO_ROOT_USER=owner -E MINIO_ROOT_PASSWORD=a-long-secret -E MINIO_UPDATE=off -E HOME=/root /opt/conda/bin/minio server /srv/s3
     curl --silent --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:9000/minio/health/ready";
@@ -25,7 +26,7 @@ pub(super) fn add_place(world: &mut World, laptop: &Laptop) -> anyhow::Result<St
 
 /// The same for an account with SFTP.
 fn add_account(world: &mut World, laptop: &Laptop) -> anyhow::Result<String> {
-    let key = laptop.shell.run("ssh-keygen -q -t ed25519 -N '' -f offsite.key; cat offsite.key.pub")?;
+    let key = laptop.shell.run(MAKE_SFTP_KEY)?;
     world.add("cloud", &CLOUD)?.run(&format!(
         "useradd --create-home --home-dir /srv/box --password '*' box; mkdir /srv/box/.ssh; echo '{key}' > /srv/box/.ssh/authorized_keys"
     ))?;
@@ -65,7 +66,7 @@ pub(crate) fn play(world: &mut World, case: &'static Case, kind: Place) -> anyho
     }
     laptop.shell.run("rm -r .config/stead site.toml *.password dns.token offsite.key*")?;
     if kind == Place::Sftp {
-        let key = laptop.shell.run("ssh-keygen -q -t ed25519 -N '' -f offsite.key; cat offsite.key.pub")?;
+        let key = laptop.shell.run(MAKE_SFTP_KEY)?;
         world.machine("cloud")?.shell()?.run(&format!("echo '{key}' > /srv/box/.ssh/authorized_keys"))?;
     }
     let new = case.add_standby(world, laptop, "new")?;
