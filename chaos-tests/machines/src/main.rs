@@ -7,9 +7,10 @@
 //!
 //! **Invariant.** This package links no part of stead. A scenario sees only what an operator and a visitor see.
 //!
-//! Deliberately absent: delay between machines, providers, and the loss of unsynced writes. All machines but a virtual one share
+//! Deliberately absent: providers, and the loss of unsynced writes. All machines but a virtual one share
 //! the host's kernel and clock.
 
+mod distance;
 mod enclosure;
 mod guide;
 mod host;
@@ -42,7 +43,7 @@ use std::time::Instant;
 use std::{iter, panic, thread};
 use world::World;
 
-const GROUPS: [&str; 2] = ["protect", "life"];
+const GROUPS: [&str; 3] = ["protect", "life", "speed"];
 
 /// Run the shipped program on whole Debian machines. Needs root.
 #[derive(Debug, Parser)]

@@ -5,7 +5,7 @@ use crate::host::{output_of, until};
 use crate::laptop::{HOST, Laptop, PATIENCE_SECONDS};
 use crate::machine::Shell;
 use crate::sites::Site;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -25,6 +25,14 @@ pub(crate) struct Visit {
     text: Option<String>,
     /// The server that answered, or what went wrong.
     result: Result<String, String>,
+}
+
+pub(crate) struct Answer {
+    pub(crate) server: String,
+    /// The time for TCP and TLS.
+    pub(crate) handshakes: Duration,
+    /// The time after those.
+    pub(crate) page: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,14 +143,17 @@ impl Visitor {
     pub(crate) fn check_writes(&self, site: &Site, server: &Shell) -> anyhow::Result<()> {
         let acknowledged =
             self.visits.iter().filter(|visit| visit.result.is_ok()).filter_map(|visit| visit.text.as_deref());
-        let acknowledged: Vec<&str> = acknowledged.collect();
-        let stored = server.run(site.list_writes)?;
-        let lost: Vec<&&str> =
-            acknowledged.iter().filter(|text| !stored.lines().any(|line| line == **text)).collect();
-        println!("{} of {} acknowledged writes are lost", lost.len(), acknowledged.len());
-        ensure!(lost.is_empty() && !acknowledged.is_empty(), "acknowledged writes are lost: {lost:?}");
-        Ok(())
+        check_stored(&Vec::from_iter(acknowledged), site, server)
     }
+}
+
+pub(crate) fn check_stored(acknowledged: &[&str], site: &Site, server: &Shell) -> anyhow::Result<()> {
+    let stored = server.run(site.list_writes)?;
+    let lost: Vec<&&str> =
+        acknowledged.iter().filter(|text| !stored.lines().any(|line| line == **text)).collect();
+    println!("{} of {} acknowledged writes are lost", lost.len(), acknowledged.len());
+    ensure!(lost.is_empty() && !acknowledged.is_empty(), "acknowledged writes are lost: {lost:?}");
+    Ok(())
 }
 
 fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit>) {
@@ -156,6 +167,7 @@ fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit
         let writes = number % 2 == 1 && habit != Habit::ReadsImpatiently;
         let (begun, text) = (Instant::now(), writes.then(|| format!("text-{mark}{number}")));
         let result = request(shell, site, habit, text.as_deref())
+            .map(|answer| answer.server)
             .map_err(|error| format!("request {number}: {error:#}"));
         if visits.send(Visit { begun, ended: Instant::now(), text, result }).is_err() {
             return;
@@ -164,8 +176,13 @@ fn keep_visiting(shell: &Shell, site: &Site, habit: Habit, visits: &Sender<Visit
     }
 }
 
-/// Writes `text`, or reads the front page. Returns the server that answered.
-fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyhow::Result<String> {
+/// Writes `text`, or reads the front page.
+pub(crate) fn request(
+    shell: &Shell,
+    site: &Site,
+    habit: Habit,
+    text: Option<&str>,
+) -> anyhow::Result<Answer> {
     let mut curl = shell.command("curl");
     curl.args([
         "--silent",
@@ -173,11 +190,12 @@ fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyh
         "--cacert",
         "ca/trusted.pem",
         "--connect-timeout",
-        "4",
+        // This includes the handshake of TLS, and one server has no other address to try.
+        if matches!(habit, Habit::Of(_)) { "30" } else { "4" },
         "--max-time",
         if matches!(habit, Habit::ReadsImpatiently | Habit::Impatient) { "3" } else { "30" },
     ]);
-    curl.args(["--write-out", "\n%{http_code} %header{x-server}"]);
+    curl.args(["--write-out", "\n%{http_code} %{time_appconnect} %{time_total} %header{x-server}"]);
     if let Habit::Of(server) = habit {
         curl.args(["--connect-to", &format!("::{server}:")]);
     }
@@ -195,11 +213,14 @@ fn request(shell: &Shell, site: &Site, habit: Habit, text: Option<&str>) -> anyh
     };
     let printed = output_of(&mut curl)?;
     let (page, last_line) = printed.rsplit_once('\n').context("curl prints a last line")?;
-    let (status, server) = last_line.split_once(' ').context("curl prints a status")?;
+    let [status, connected, ended, server] = Vec::from_iter(last_line.splitn(4, ' '))[..] else {
+        bail!("curl has printed {last_line:?}")
+    };
     let written = if site.api_login.is_empty() { "302" } else { "201" };
     ensure!(status == if text.is_some() { written } else { "200" }, "status {status} from {server:?}");
     ensure!(text.is_some() || page.contains(site.title), "{server:?} serves another page");
-    Ok(server.into())
+    let [connected, ended] = [connected.parse()?, ended.parse()?].map(Duration::from_secs_f64);
+    Ok(Answer { server: server.into(), handshakes: connected, page: ended.saturating_sub(connected) })
 }
 
 /// The times between two answers.

@@ -331,6 +331,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         |world| protect::life::play(world, &protect::life::OF_SHARED_PROXY),
     ),
     on_trixie(
+        "speed-compose",
+        "Outages, pages and the idle cost of ten containers on servers 20 ms apart, beside a twin without stead",
+        cases::COMPOSE_BLOG_IMAGES,
+        |world| protect::speed::play(world, &protect::speed::OF_COMPOSE),
+    ),
+    on_trixie(
+        "speed-native",
+        "The same for three units of Django",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        |world| protect::speed::play(world, &protect::speed::OF_NATIVE),
+    ),
+    on_trixie(
         "standby-stopped",
         "The rehearsal finds the twelve faults of `standby` while the application is stopped there",
         cases::BLOG_IMAGES,

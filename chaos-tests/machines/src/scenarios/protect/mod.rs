@@ -11,6 +11,7 @@ pub(super) mod large;
 pub(super) mod life;
 pub(super) mod rehearsed;
 pub(super) mod restored;
+pub(super) mod speed;
 pub(super) mod stopped_standby;
 pub(super) mod story;
 
