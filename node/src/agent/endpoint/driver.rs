@@ -306,6 +306,9 @@ impl Drivers {
 
 impl Served {
     fn next_announcement(&self) -> Instant {
+        if !has_address(&self.serving.spec) {
+            return Instant::NEVER;
+        }
         match ANNOUNCE_AT_MS.get(self.announced) {
             Some(ms) => self.since.after(Span::from_ms(*ms)),
             None => self.announced_at.after(ANNOUNCE_EVERY),
