@@ -18,16 +18,20 @@ pub(crate) enum Work {
 }
 
 pub(crate) fn under_way(root: &Root) -> Option<Work> {
-    let processes = fs::read_dir(root.join("/proc")).ok()?.flatten();
-    processes.filter_map(|process| of_process(&process.path())).max()
+    processes(root).filter_map(|process| of_process(&process.path())).max()
 }
 
 /// cron forks for each job, and writes its name in capitals there.
 pub(crate) fn has_cron_job(root: &Root) -> bool {
-    fs::read_dir(root.join("/proc")).into_iter().flatten().flatten().any(|process| {
+    processes(root).any(|process| {
         let read = |name| fs::read_to_string(process.path().join(name)).unwrap_or_default();
         read("comm").starts_with("cron") && read("cmdline").contains("CRON")
     })
+}
+
+fn processes(root: &Root) -> impl Iterator<Item = fs::DirEntry> {
+    let entries = fs::read_dir(root.join("/proc")).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
 }
 
 fn of_process(process: &Path) -> Option<Work> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
+use stead_proto::features::database::spec::DatabaseSpec;
 
 use super::relay::RELAY_USER;
 
@@ -15,6 +16,8 @@ const COUNTS_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Bypass {
+    /// With `relay = false`.
+    is_allowed: bool,
     sampled_at: Option<Instant>,
     last: Option<(Instant, String)>,
     /// The client ports of the last sample that are the relay's. Reading all sockets is slow on a busy server.
@@ -22,8 +25,12 @@ pub(super) struct Bypass {
 }
 
 impl Bypass {
+    pub(super) fn of(spec: &DatabaseSpec) -> Self {
+        Self { is_allowed: spec.is_direct, ..Self::default() }
+    }
+
     pub(super) fn is_due(&self) -> bool {
-        self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_EVERY)
+        !self.is_allowed && self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_EVERY)
     }
 
     /// `sessions` has the words `USER:PORT` for users that may write. One without a port is known to be direct.

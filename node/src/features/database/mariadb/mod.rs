@@ -119,7 +119,7 @@ impl MariaDb {
             configured_at: None,
             diverged: None,
             own_data: None,
-            bypass: Bypass::default(),
+            bypass: Bypass::of(spec),
             startup: Startup::default(),
             sender: (Sender { flushed: 0, replayed: 0 }, 0),
         })

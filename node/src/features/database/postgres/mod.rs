@@ -106,7 +106,7 @@ impl Postgres {
             unsafe_setting: None,
             pause: None,
             login: Login::default(),
-            bypass: Bypass::default(),
+            bypass: Bypass::of(spec),
             startup: Startup::default(),
         };
         postgres.platform = postgres.platform().await?;
