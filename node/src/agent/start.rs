@@ -154,7 +154,8 @@ impl Starting<'_> {
         if kernel.ifindex.is_none() {
             report_unhealthy(events, NodeFault::UplinkMissing, true).await;
         }
-        let (services, verdicts) = Services::new();
+        let (mut services, verdicts) = Services::new();
+        services.follow_endpoints(self.links.held.subscribe());
         tasks.spawn(state_sync::services(verdicts, events.clone()));
         Ok((Endpoints { driver, forwarding, services }, thread))
     }

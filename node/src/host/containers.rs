@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use rustix::process::Pid;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::docker;
+use super::recent::{Freshness, Recent};
 use crate::base::container_definition::{is_unnamed_volume, may_hold_data};
 use crate::base::disk::read_json;
 
@@ -110,6 +112,18 @@ impl Inspected {
             Err(error) if docker::is_missing(&error) => Ok(None),
             found => found.map(Some),
         }
+    }
+
+    /// The same, for those who ask again and again.
+    pub(crate) async fn find_with(name: &str, freshness: Freshness) -> io::Result<Option<Arc<Self>>> {
+        static RECENT: Recent<u64, Option<Arc<Inspected>>> = Recent::new();
+        let stamp = if freshness == Freshness::Recent { docker::changes().await } else { None };
+        RECENT.get(name, stamp, async { Ok(Self::find(name).await?.map(Arc::new)) }, Option::is_some).await
+    }
+
+    /// Such as `running`, `paused` or `exited`.
+    pub(crate) fn status(&self) -> &str {
+        &self.state.status
     }
 
     /// When it was started, if it runs or Docker is about to restart it.

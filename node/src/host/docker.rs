@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -12,6 +13,7 @@ use tokio::process::Command;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
+use super::docker_events::Events;
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -24,6 +26,13 @@ pub(crate) async fn inspect(container: &str) -> io::Result<String> {
         Some(socket) => request(socket, &format!("GET /containers/{container}/json"), "").await,
         None => run(&["container", "inspect", "--format={{json .}}", container]).await,
     }
+}
+
+/// See [`Events::count`].
+pub(super) async fn changes() -> Option<u64> {
+    static EVENTS: Mutex<Events> = Mutex::new(Events::new());
+    let socket = socket_for("").await?;
+    EVENTS.lock().ok()?.count(socket)
 }
 
 /// The containers that run, as JSON. `None` on a server without Docker.

@@ -2,11 +2,14 @@
 
 pub(crate) mod containers;
 pub(crate) mod docker;
+mod docker_events;
 pub(crate) mod inspection;
 pub(crate) mod logins;
+pub(crate) mod recent;
 pub(crate) mod root;
 pub(crate) mod scheduled;
 pub(crate) mod sshd_journal;
+pub(crate) mod units;
 pub(crate) mod work;
 
 pub use root::ROOT_VARIABLE;

@@ -15,6 +15,8 @@ mod dry_run;
 pub(crate) mod exec;
 pub(crate) mod find_listener;
 pub(crate) mod http;
+mod job_check;
+mod job_pace;
 mod output;
 mod passive_check;
 mod probe;
@@ -30,6 +32,7 @@ mod visitors;
 pub use dry_run::try_checks;
 pub use find_listener::EndpointPorts;
 
+use job_pace::JobPace;
 use runner::{Control, Runner};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -98,6 +101,7 @@ pub struct Services {
     running: BTreeMap<Name, Running>,
     fronts: watch::Sender<EndpointPorts>,
     treatment: watch::Sender<Treatment>,
+    job_pace: JobPace,
     events: mpsc::Sender<ServiceEvent>,
 }
 
@@ -122,7 +126,13 @@ impl Services {
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let fronts = watch::Sender::new(EndpointPorts::default());
-        (Self { running: BTreeMap::new(), fronts, treatment: watch::Sender::default(), events }, receiver)
+        let (running, treatment, job_pace) = Default::default();
+        (Self { running, fronts, treatment, job_pace, events }, receiver)
+    }
+
+    /// Tells the services that are added later which endpoints this server holds.
+    pub(crate) fn follow_endpoints(&mut self, held: watch::Receiver<BTreeSet<Name>>) {
+        self.job_pace = JobPace::new(held);
     }
 
     /// Sets the public ports, which determine where an application may listen.
@@ -196,6 +206,7 @@ impl Services {
             sender,
             self.events.clone(),
         );
+        runner.job_pace = self.job_pace.clone();
         let is_request = |service: &Service| matches!(service.check, Check::Http { .. });
         if is_request(&service) {
             let others = self.running.values().filter(|running| is_request(&running.service)).count();

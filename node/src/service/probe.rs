@@ -6,7 +6,7 @@
 use super::dial::{connect, connect_half_open};
 use super::find_listener::{EndpointPorts, Found, find};
 use super::passive_check::{Location, is_listened_on};
-use super::{exec, http, tls};
+use super::{exec, http, job_check, tls};
 use rustix::io::Errno;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -39,6 +39,9 @@ pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Dura
     let may_repeat =
         service.job.is_some() && matches!(service.check, Check::Http { .. }) && late_after < limit;
     let answer = async {
+        if let Some(job) = service.job_without_own_check() {
+            return Ok((job_check::run(job).await?, None));
+        }
         tokio::select! {
             biased;
             result = run(&service.check, fronts) => result,

@@ -1,6 +1,7 @@
 //! The task of one service: probes it, publishes its verdict, and requests restarts.
 
 use super::find_listener::EndpointPorts;
+use super::job_pace::JobPace;
 use super::passive_check::{Location, PassiveCheck};
 use super::probe::{Outcome, TIMER_LATE_MAX, asked, probe};
 use super::restart::{RestartRequest, Restarter};
@@ -64,6 +65,7 @@ pub(super) struct Runner {
     hangs_since: Option<stead_proto::time::Instant>,
     /// The pause after the first success is longer by this, so that the requests of several services do not arrive together.
     pub(super) offset: Duration,
+    pub(super) job_pace: JobPace,
 }
 
 impl Runner {
@@ -94,6 +96,7 @@ impl Runner {
             answer_times: AnswerTimes::default(),
             hangs_since: None,
             offset: Duration::ZERO,
+            job_pace: JobPace::default(),
         }
     }
 
@@ -118,6 +121,10 @@ impl Runner {
                     (self.passive, self.healthy_at) = (Some(passive), Some(started));
                     self.publish();
                     next = Instant::now().max(started + self.interval());
+                    continue;
+                }
+                Step::Moved => {
+                    next = Instant::now();
                     continue;
                 }
                 Step::Control(control) => control,
@@ -162,6 +169,7 @@ impl Runner {
                 biased;
                 control = controls.recv() => return Step::Control(control),
                 step = &mut probing => return step,
+                () = self.job_pace.moved(), if service.job.is_some() => return Step::Moved,
                 () = sleep_for(patience) => self.publish(),
                 () = sleep_until(hangs_at), if suspicion.is_some() => {
                     let hangs = |(listener, silence): &(SocketAddr, Duration)| {
@@ -298,9 +306,10 @@ impl Runner {
         match self.health.verdict(now) {
             Verdict::Ailing { .. } => Duration::from_millis((every_ms / 4).max(CHECK_EVERY_MS_MIN).into()),
             Verdict::Down { since, reason } if reason != Reason::Refused && now.since(since) >= LONG_DOWN => {
-                every.max(ASK_EVERY)
+                self.job_pace.after_failure(&self.service, every.max(ASK_EVERY))
             }
-            Verdict::Unknown | Verdict::Healthy | Verdict::Down { .. } => every,
+            Verdict::Down { .. } => self.job_pace.after_failure(&self.service, every),
+            Verdict::Unknown | Verdict::Healthy => every,
         }
     }
 
@@ -321,6 +330,8 @@ enum Step {
         started: Instant,
         passive: PassiveCheck,
     },
+    /// An endpoint has come or gone.
+    Moved,
     Control(Option<Control>),
 }
 

@@ -5,10 +5,10 @@ use crate::files::site_file::toml_text::{Lines, quoted};
 use std::collections::BTreeMap;
 use stead_proto::features::jobs::spec::{Job, JobTarget};
 use stead_proto::id::Name;
-use stead_proto::service::{Check, Service};
+use stead_proto::service::Service;
 use stead_proto::site::EndpointSpec;
 
-/// Each check of whether a job runs costs a process.
+/// Each check of whether a job runs may cost a process.
 const CHECK_EVERY_MS: u32 = 2_000;
 
 /// `None` if the service runs on all servers, or a key is invalid. That is reported.
@@ -47,21 +47,7 @@ pub(crate) fn read(table: &Table<'_>, endpoints: &BTreeMap<Name, EndpointSpec>) 
 
 /// A service whose check is that the job runs.
 pub(crate) fn without_check(name: Name, job: &Job) -> Service {
-    let command = match &job.target {
-        JobTarget::Unit(_) | JobTarget::Check => ["/bin/systemctl", "is-active", "--", job.target.name()],
-        JobTarget::Container(name) => [
-            "/bin/sh",
-            "-c",
-            "docker container inspect --format '{{.State.Status}}' \"$0\" | grep -x running",
-            name,
-        ],
-    };
-    let check = Check::Exec { command: command.map(String::from).into() };
-    Service { every_ms: CHECK_EVERY_MS, rise: 1, ..Service::new(name, check) }
-}
-
-pub(crate) fn checks_only_that_it_runs(service: &Service) -> bool {
-    service.job.as_ref().is_some_and(|job| without_check(service.name.clone(), job).check == service.check)
+    Service { every_ms: CHECK_EVERY_MS, rise: 1, ..Service::new(name, job.target.check_that_it_runs()) }
 }
 
 pub(crate) fn write(lines: &mut Lines, Job { endpoint, target }: &Job) {

@@ -1,7 +1,6 @@
 //! One service on all nodes that may serve.
 
 use crate::agreement::Agreement;
-use crate::features::jobs;
 use crate::json::{Service, ServiceAt, ServiceState};
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::ServiceSeen;
@@ -17,7 +16,7 @@ pub(super) fn service(agreement: &Agreement<'_>, service: &service::Service) -> 
     Service {
         name: service.name.to_string(),
         check: match &service.check {
-            _ if jobs::section::checks_only_that_it_runs(service) => "it runs".into(),
+            _ if service.job_without_own_check().is_some() => "it runs".into(),
             Check::Http { socket: Some(socket), path, .. } => format!("http {socket}:{path}"),
             Check::Http { port, path, tls: true, .. } => format!("https :{port}{path}"),
             Check::Http { port, path, .. } => format!("http :{port}{path}"),

@@ -13,11 +13,13 @@ use tokio::time::sleep;
 
 use super::cgroups::{self, Freeze};
 use super::place::{Place, remove};
-use super::programs::{self, Programs};
+use super::programs::Programs;
 use super::start_once::StartOnce;
 use super::{control, pause};
 use crate::base::systemd::Systemd;
 use crate::base::{clock, program};
+use crate::host::recent::Freshness;
+use crate::host::units::Unit;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How often jobs that have stopped are started again.
@@ -171,8 +173,8 @@ fn mark_if_ready(place: &Place) -> io::Result<bool> {
     remove(&place.marker()).map(|()| false)
 }
 
-pub(super) async fn is_running(place: &Place) -> io::Result<bool> {
-    programs::are_running(&[unit(place)]).await
+pub(super) async fn is_running(place: &Place, freshness: Freshness) -> io::Result<bool> {
+    Ok(Unit::of(&unit(place), freshness).await?.is_running())
 }
 
 pub(super) async fn start(place: &Place) -> io::Result<()> {

@@ -38,6 +38,7 @@ use stead_proto::time::Instant;
 use tokio::sync::watch;
 
 use super::Context;
+use crate::host::recent::Freshness;
 use place::Place;
 use programs::{FINISH_WITHIN, Programs};
 
@@ -46,6 +47,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOK_SOON: Duration = Duration::from_millis(100);
 /// The longer they take to stop, the rarer the looks.
 const LOOKS_PER_WAIT: u32 = 20;
+
+/// Any permit from before an order has long expired by then, so only an operator can start a job against it.
+const SETTLED_AFTER: Duration = Duration::from_secs(20);
 
 /// An order whose permit is on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,9 +154,10 @@ async fn keep_all(
     age: Duration,
 ) -> BTreeMap<Name, JobsSeen> {
     let (site, mut found, mut markers) = (&state.site, BTreeMap::new(), BTreeMap::new());
+    let freshness = if age < SETTLED_AFTER { Freshness::New } else { Freshness::Recent };
     for (endpoint, order) in orders {
         let place = Place::new(root, endpoint.as_str());
-        let (seen, programs) = keep(&place, order, state, me, endpoint).await;
+        let (seen, programs) = keep(&place, order, state, me, endpoint, freshness).await;
         if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {
             programs.kill().await;
         }
@@ -175,6 +180,7 @@ async fn keep(
     state: &State,
     me: NodeId,
     endpoint: &Name,
+    freshness: Freshness,
 ) -> (JobsSeen, Programs) {
     let site = &state.site;
     let jobs = Vec::from_iter(site.jobs_of(endpoint));
@@ -183,7 +189,7 @@ async fn keep(
     let (mut programs, mut problems, mut is_running) = (Programs::default(), BTreeMap::new(), false);
     let mut runs = BTreeMap::new();
     for (name, target) in &jobs {
-        let found = programs.add(target).await;
+        let found = programs.add(target, freshness).await;
         if site.files.values().any(|spec| site.redis_of(spec) == Some(*target)) {
             programs.set_store(target);
         }
@@ -195,7 +201,7 @@ async fn keep(
     programs.starts_once = site.starts_once(endpoint) && !state.is_installing_release(me);
     programs.freezes = state.freezes_jobs(endpoint);
     programs.keep_container_ids(place.programs());
-    let steered = steer(place, order.permit, &programs, is_running).await;
+    let steered = steer(place, order.permit, &programs, is_running, freshness).await;
     if let Some(failure) = order.failure.clone().or(steered.as_ref().err().map(ToString::to_string)) {
         let problem = bounded_text(&format!("cannot control it: {failure}"));
         problems.extend(jobs.iter().map(|(name, _)| ((*name).clone(), problem.clone())));
@@ -214,14 +220,20 @@ async fn keep(
 }
 
 /// Starts the guard, or stops what runs without one. Returns whether a guard runs.
-async fn steer(place: &Place, permit: Permit, programs: &Programs, is_running: bool) -> io::Result<bool> {
+async fn steer(
+    place: &Place,
+    permit: Permit,
+    programs: &Programs,
+    is_running: bool,
+    freshness: Freshness,
+) -> io::Result<bool> {
     place.set_programs(programs)?;
     if programs.is_empty() {
         // Nobody tells the end of the lease any more, so it would stop each `stead if-holder`.
         place::remove(&place.freeze_marker())?;
         return Ok(false);
     }
-    let is_guarded = guard::is_running(place).await?;
+    let is_guarded = guard::is_running(place, freshness).await?;
     match permit {
         Permit::Run(_) if !is_guarded => guard::start(place).await?,
         Permit::Finish(_) | Permit::Stop if !is_guarded && is_running => programs.stop().await,

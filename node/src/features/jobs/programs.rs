@@ -15,6 +15,8 @@ use super::stop_timeouts;
 use crate::base::program;
 use crate::host::containers::Inspected;
 use crate::host::docker;
+use crate::host::recent::Freshness;
+use crate::host::units::Unit;
 
 pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
 const GRACE: Duration = Duration::from_millis(KILL_AFTER.as_ms());
@@ -73,38 +75,36 @@ impl Programs {
     }
 
     /// Adds a job, and looks at it.
-    pub(super) async fn add(&mut self, target: &JobTarget) -> Found {
+    pub(super) async fn add(&mut self, target: &JobTarget, freshness: Freshness) -> Found {
         let found = match target {
             JobTarget::Check => Ok(Found { is_running: false, run: None, problem: None }),
-            JobTarget::Unit(unit) => self.add_unit(unit).await,
+            JobTarget::Unit(unit) => self.add_unit(unit, freshness).await,
             JobTarget::Container(name) => {
                 self.containers.push(name.clone());
-                look_at_container(name, &mut self.container_ids).await
+                look_at_container(name, freshness, &mut self.container_ids).await
             }
         };
         found.unwrap_or_else(|error| Found { is_running: true, run: None, problem: Some(error.to_string()) })
     }
 
-    async fn add_unit(&mut self, unit: &str) -> io::Result<Found> {
-        self.units.push(unit.into());
-        let mut names = vec![unit.to_owned()];
-        if let Some(stem) = unit.strip_suffix(".timer") {
+    async fn add_unit(&mut self, name: &str, freshness: Freshness) -> io::Result<Found> {
+        self.units.push(name.into());
+        let (unit, mut names, mut all) = (Unit::of(name, freshness).await, name.to_owned(), Vec::new());
+        if let Some(stem) = name.strip_suffix(".timer") {
             // The usual name is better than none, also if systemd does not answer.
-            let named = run("systemctl", ["show", "--value", "--property=Unit", "--", unit])
-                .await
-                .unwrap_or_default();
-            let service = Some(named.trim()).filter(|name| !name.is_empty());
-            names.push(service.map_or_else(|| format!("{stem}.service"), String::from));
-            self.triggered.extend(names.last().cloned());
+            let named = unit.as_ref().ok().and_then(Unit::triggers);
+            let service = named.map_or_else(|| format!("{stem}.service"), String::from);
+            self.triggered.push(service.clone());
+            all.push(Unit::of(&service, freshness).await?);
+            names = format!("{name} or {service}");
         }
-        let shown = show(&names).await?;
-        let is_missing =
-            shown.lines().any(|line| line.starts_with("LoadState=") && line != "LoadState=loaded");
-        let problem = is_missing.then(|| format!("{} is missing or masked. Install it", names.join(" or ")));
-        // That of a timer comes before that of its service.
-        let run = shown.lines().find_map(|line| line.strip_prefix("InvocationID=")).map(String::from);
-        let is_running = is_any_running(&shown);
-        Ok(Found { is_running, run: run.filter(|id| is_running && !id.is_empty()), problem })
+        let unit = unit?;
+        let run = unit.invocation().map(String::from);
+        all.push(unit);
+        let problem =
+            all.iter().any(Unit::is_missing).then(|| format!("{names} is missing or masked. Install it"));
+        let is_running = all.iter().any(Unit::is_running);
+        Ok(Found { is_running, run: run.filter(|_| is_running), problem })
     }
 
     /// Whether a cgroup of this name is that of a job.
@@ -127,7 +127,7 @@ impl Programs {
 
     pub(super) async fn is_any_running(&self) -> io::Result<bool> {
         let units = Vec::from_iter(self.all_units().cloned());
-        if !units.is_empty() && are_running(&units).await? {
+        if are_running(&units).await? {
             return Ok(true);
         }
         for found in join_all(self.containers.iter().map(|name| Inspected::find(name))).await {
@@ -265,7 +265,7 @@ impl Programs {
 
     async fn units_ended(&self) {
         let units = Vec::from_iter(self.all_units().cloned());
-        while !units.is_empty() && are_running(&units).await.unwrap_or(true) {
+        while are_running(&units).await.unwrap_or(true) {
             sleep(LOOK_EVERY).await;
         }
     }
@@ -274,31 +274,24 @@ impl Programs {
 /// Stops a store. The holder starts it again, like any job that has stopped.
 pub(crate) async fn stop_for_now(target: &JobTarget) {
     let mut programs = Programs::default();
-    programs.add(target).await;
+    programs.add(target, Freshness::New).await;
     programs.ask_to_stop().await;
     if timeout(FINISH_WITHIN, programs.ended()).await.is_err() {
         programs.kill().await;
     }
 }
 
-pub(super) async fn are_running(units: &[String]) -> io::Result<bool> {
-    Ok(is_any_running(&show(units).await?))
+async fn are_running(units: &[String]) -> io::Result<bool> {
+    for name in units {
+        if Unit::of(name, Freshness::New).await?.is_running() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
-async fn show(units: &[String]) -> io::Result<String> {
-    let words = ["show", "--property=LoadState,ActiveState,InvocationID", "--"];
-    run("systemctl", words.into_iter().chain(units.iter().map(String::as_str))).await
-}
-
-fn is_any_running(shown: &str) -> bool {
-    shown
-        .lines()
-        .filter_map(|line| line.strip_prefix("ActiveState="))
-        .any(|state| !matches!(state, "inactive" | "failed"))
-}
-
-async fn look_at_container(name: &str, ids: &mut Vec<String>) -> io::Result<Found> {
-    let Some(container) = Inspected::find(name).await? else {
+async fn look_at_container(name: &str, freshness: Freshness, ids: &mut Vec<String>) -> io::Result<Found> {
+    let Some(container) = Inspected::find_with(name, freshness).await? else {
         let problem = format!("there is no container {name}. Make it with `docker compose create`");
         return Ok(Found { is_running: false, run: None, problem: Some(problem) });
     };

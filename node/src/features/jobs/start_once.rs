@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use rustix::process::test_kill_process;
 use stead_proto::features::jobs::starts::{Run, Starts};
 
@@ -11,6 +11,8 @@ use super::control::run;
 use super::programs::Programs;
 use crate::base::clock;
 use crate::host::containers::Inspected;
+use crate::host::recent::Freshness;
+use crate::host::units::Unit;
 use crate::host::{Root, docker, work};
 
 const LOOK_AT_UNITS_EVERY: Duration = Duration::from_secs(3);
@@ -49,17 +51,11 @@ impl StartOnce {
     /// systemd restarts a unit by itself. One that it has given up is tried again, unless that may be somebody's doing.
     async fn start_units(&mut self, programs: &Programs) {
         let units = programs.units().iter().map(String::as_str);
-        if programs.units().is_empty() {
-            return;
-        }
-        let words = ["show", "--value", "--property=ActiveState", "--"];
-        let Ok(states) = run("systemctl", Vec::from_iter(words.into_iter().chain(units.clone()))).await
-        else {
-            return;
-        };
+        let asked = units.clone().map(|unit| Unit::of(unit, Freshness::Recent));
+        let Ok(found) = try_join_all(asked).await else { return };
         let mut wanted = Vec::new();
-        for (unit, state) in units.zip(states.split_whitespace()) {
-            let run = match state {
+        for (unit, found) in units.zip(found) {
+            let run = match found.state() {
                 "failed" if is_unattended() => Run::Failed,
                 "failed" | "inactive" | "deactivating" => stopped(programs, unit),
                 _ => Run::Running,

@@ -3,6 +3,7 @@
 use crate::codec::versions::MeshVersion;
 use crate::id::Name;
 use crate::limits::UNIT_BYTES_MAX;
+use crate::service::{Check, Service};
 use crate::site::{Driver, EndpointSpec, Site};
 use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,30 @@ impl JobTarget {
             Self::Unit(name) | Self::Container(name) => name,
             Self::Check => "",
         }
+    }
+
+    /// Stored sites have these very words, and agents of earlier releases run them.
+    #[must_use]
+    pub fn check_that_it_runs(&self) -> Check {
+        let command = match self {
+            Self::Unit(_) | Self::Check => ["/bin/systemctl", "is-active", "--", self.name()],
+            Self::Container(name) => [
+                "/bin/sh",
+                "-c",
+                "docker container inspect --format '{{.State.Status}}' \"$0\" | grep -x running",
+                name,
+            ],
+        };
+        Check::Exec { command: command.map(String::from).into() }
+    }
+}
+
+impl Service {
+    /// Its unit or container, if the check is only that this runs.
+    #[must_use]
+    pub fn job_without_own_check(&self) -> Option<&JobTarget> {
+        let target = &self.job.as_ref()?.target;
+        (target.check_that_it_runs() == self.check).then_some(target)
     }
 }
 
