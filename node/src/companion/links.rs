@@ -110,6 +110,10 @@ impl Links {
         self.to(node).and_then(|link| u64::try_from(Rc::strong_count(&link) - 2).ok()).unwrap_or_default()
     }
 
+    pub(crate) const fn me(&self) -> NodeId {
+        self.own.0
+    }
+
     pub(crate) fn connected(&self) -> BTreeSet<NodeId> {
         self.links
             .borrow()

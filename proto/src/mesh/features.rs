@@ -330,7 +330,8 @@ impl Mesh {
         }
         self.features.jobs = jobs;
         let has_waited = self.wait_for_faults(now, &mut health);
-        if self.health.overrule(health) || has_waited {
+        let has_other_waits = self.let_visitors_wait(now);
+        if self.health.overrule(health) || has_waited || has_other_waits {
             self.forwarding.expedite();
             self.reconsider_all(now, out);
         }

@@ -1,9 +1,11 @@
 //! Where nodes forward visitors, and which of them a name lists.
 
 use crate::isolation::others;
+use crate::jobs::{made_cold, run_until, start_once};
 use crate::restart::shut_down;
 use crate::routing::found_by_name;
 use crate::world::{LEASE_MS, World, home, key, www};
+use stead_proto::features::forwarding::limits::START_AWAITED_FOR;
 use stead_proto::features::forwarding::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
@@ -61,6 +63,47 @@ fn every_server_prefers_the_new_holder_as_soon_as_it_serves() {
     let (next, _) = world.until_served(Some(holder), 3_000);
     assert_eq!(first(&world), [next; 2]);
     assert_eq!(share(&world, one), (Admission::WithLease, 0));
+}
+
+/// Returns the new holder of a cold site, whose application has not started yet.
+fn starting() -> (World, NodeId) {
+    let (world, [holder, next, _]) = forwarding(Serve::One);
+    let mut world = made_cold(world, holder);
+    start_once(&mut world);
+    assert_eq!([holder, next].map(|node| waits_at(&world, node)), [false, true]);
+    assert_eq!(route(&world, next).order(0, |_| 0)[0], holder);
+    world.order(Act::Move { endpoint: www(), to: next });
+    let is_refused = |world: &World| !waits_at(world, next) || has_error_page(world, next);
+    assert_eq!((run_until(&mut world, 5_000, None, is_refused), world.holders()), (5_000, vec![next]));
+    assert!(world.nodes[&next].decided.forwarding.awaits_own_start());
+    (world, next)
+}
+
+fn waits_at(world: &World, node: NodeId) -> bool {
+    let is_closed = route(world, node).is_closed_at(node);
+    assert_eq!(share(world, node), (Admission::WithLease, if is_closed { 100 } else { 0 }));
+    is_closed
+}
+
+fn has_error_page(world: &World, node: NodeId) -> bool {
+    world.nodes[&node].mesh.as_ref().unwrap().serving().values().any(|serving| serving.holding_page)
+}
+
+#[test]
+fn visitors_wait_for_the_first_start_on_a_new_holder_and_for_no_later_one() {
+    let (mut world, holder) = starting();
+    for is_healthy in [true, false] {
+        world.service(holder, is_healthy);
+        world.run_ms(50);
+        assert!(!waits_at(&world, holder));
+    }
+}
+
+#[test]
+fn visitors_get_the_error_page_if_the_start_takes_too_long() {
+    let (mut world, holder) = starting();
+    run_until(&mut world, START_AWAITED_FOR.as_ms(), None, |_| false);
+    assert!(!waits_at(&world, holder) && has_error_page(&world, holder));
 }
 
 #[test]

@@ -101,7 +101,11 @@ fn a_restarted_agent_takes_up_its_permit() {
 
 /// The application runs only on the holder.
 pub(crate) fn cold() -> (World, NodeId, NodeId) {
-    let (mut world, holder, successor) = running();
+    let (world, holder, successor) = running();
+    (made_cold(world, holder), holder, successor)
+}
+
+pub(crate) fn made_cold(mut world: World, holder: NodeId) -> World {
     let job = Job { endpoint: www(), target: JobTarget::Unit("app.service".into()) };
     change_site(&mut world, |site| {
         let service = site.services.get_mut(&web()).unwrap();
@@ -109,7 +113,7 @@ pub(crate) fn cold() -> (World, NodeId, NodeId) {
     });
     others(&world, holder).into_iter().for_each(|node| world.service(node, false));
     run_until(&mut world, 20_000, None, |_| false);
-    (world, holder, successor)
+    world
 }
 
 #[test]
@@ -172,11 +176,15 @@ fn an_application_that_starts_slowly_gets_minutes_unless_it_ends_again_and_again
 /// The same as [`cold`], and the jobs are frozen when the lease ends.
 fn freezing() -> (World, NodeId, NodeId) {
     let (mut world, holder, successor) = cold();
-    change_site(&mut world, |site| {
+    start_once(&mut world);
+    (world, holder, successor)
+}
+
+pub(crate) fn start_once(world: &mut World) {
+    change_site(world, |site| {
         site.placement.insert(www(), Placement { starts_once: true, ..Placement::default() });
     });
-    run_until(&mut world, 2_000, None, |_| false);
-    (world, holder, successor)
+    run_until(world, 2_000, None, |_| false);
 }
 
 #[test]

@@ -8,14 +8,15 @@ use super::pipe::{self, ACCEPTED, Stream};
 use super::shared::Shared;
 use crate::kernel::divert::FORWARDER_MARK;
 use quinn::Connection;
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use socket2::TcpKeepalive;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
-use stead_proto::features::forwarding::limits::WAIT_MAX;
+use std::time::{Duration, Instant};
+use stead_proto::features::forwarding::limits::{START_AWAITED_FOR, WAIT_MAX};
 use stead_proto::features::forwarding::{Header, Route, Table, is_replayable};
 use stead_proto::id::NodeId;
 use tokio::net::{TcpListener, TcpStream};
@@ -30,6 +31,7 @@ const KEEP_ALIVE: TcpKeepalive =
 const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
 /// How long a server may take to accept, beyond three round trips.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 const EARLY_BYTES_MAX: usize = 4_096;
 
 /// The sockets to which the kernel hands diverted connections.
@@ -68,16 +70,33 @@ pub(super) async fn accept(shared: Rc<Shared>, listener: TcpListener) {
 
 async fn forward(shared: Rc<Shared>, mut socket: TcpStream, header: Header, slot: Slot) {
     // Boxed, so that an open connection does not keep the memory of this step.
-    let found = Box::pin(timeout(
-        Duration::from_nanos(WAIT_MAX.as_ns()),
-        find_server(&shared, &socket, &header, &slot),
-    ));
-    let Ok(Some((_counted, mut stream))) = found.await else {
+    let found = Box::pin(async {
+        tokio::select! {
+            biased;
+            found = find_server(&shared, &socket, &header, &slot) => found,
+            () = give_up(&shared, &socket, header.to.port()) => None,
+        }
+    });
+    let Some((_counted, mut stream)) = found.await else {
         shared.connections.totals.borrow_mut().failed += 1;
         return;
     };
     shared.connections.totals.borrow_mut().sent += 1;
     pipe::run(&mut socket, &mut stream, &slot, || true).await;
+}
+
+/// Ends when the visitor has waited for long enough. Where an application must start first, many wait, so it also looks whether he has left.
+async fn give_up(shared: &Shared, socket: &TcpStream, port: u16) {
+    let (begun, mut patience) = (Instant::now(), WAIT_MAX);
+    while begun.elapsed() < Duration::from_nanos(patience.as_ns()) {
+        sleep(LOOK_EVERY).await;
+        if shared.table().routes.get(&port).is_some_and(|route| route.is_closed_at(shared.links.me())) {
+            patience = WAIT_MAX.plus(START_AWAITED_FOR);
+            if matches!(recv(socket, &mut [0], RecvFlags::PEEK), Ok((0, _)) | Err(Errno::CONNRESET)) {
+                return;
+            }
+        }
+    }
 }
 
 async fn find_server(

@@ -72,7 +72,8 @@ async fn connect(shared: &Shared, stream: &mut Stream) -> Option<(TcpStream, u16
     let route = table
         .routes
         .get(&port)
-        .filter(|route| route.admission != Admission::Draining && may_write(shared, port))?;
+        .filter(|route| route.admission != Admission::Draining && !route.is_closed_at(shared.links.me()))
+        .filter(|_| may_write(shared, port))?;
     let mut socket = None;
     if let Some(proxy_port) = route.proxy_port {
         socket = dial_with_header(shared, proxy_port, &header.proxy_protocol(&table.local)).await.ok();

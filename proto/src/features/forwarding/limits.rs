@@ -13,6 +13,8 @@ pub const STALLED_MAX: usize = 512;
 pub const WINDOW_BYTES: u32 = 256 * 1024;
 /// How long a visitor waits for a server that accepts the connection. It covers a takeover or a restart.
 pub const WAIT_MAX: Span = Span::from_ms(10_000);
+/// How long a new holder lets visitors wait for the start of its application. They wait so much longer than [`WAIT_MAX`].
+pub const START_AWAITED_FOR: Span = Span::from_ms(20_000);
 
 /// How far a connection has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -73,6 +73,18 @@ pub struct Forwarding {
     pub listed: Option<BTreeSet<IpAddr>>,
 }
 
+impl Forwarding {
+    /// Whether visitors wait here for this server's own application. They then need the forwarder even if it has no peer.
+    #[must_use]
+    pub fn awaits_own_start(&self) -> bool {
+        self.table.routes.iter().any(|(port, route)| {
+            route.admission == Admission::WithLease
+                && route.weights.is_empty()
+                && self.diverted_percent.get(port) == Some(&100)
+        })
+    }
+}
+
 /// The state of a node's forwarder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwarderSeen {

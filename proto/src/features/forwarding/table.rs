@@ -22,7 +22,7 @@ pub struct Table {
 /// Where the connections of one port go.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
-    /// The servers to try, this one included. Those of weight 0 are not known to serve, and come last.
+    /// The servers to try, this one included unless it [is not ready](Self::is_closed_at). Those of weight 0 are not known to serve, and come last.
     pub weights: BTreeMap<NodeId, u8>,
     pub admission: Admission,
     /// The loopback port that expects a PROXY protocol header.
@@ -41,6 +41,12 @@ pub enum Admission {
 }
 
 impl Route {
+    /// Whether `me` takes no new connection even with the lease, as before its application has started.
+    #[must_use]
+    pub fn is_closed_at(&self, me: NodeId) -> bool {
+        self.admission == Admission::WithLease && !self.weights.contains_key(&me)
+    }
+
     /// The servers in the order to try: fewest `open` connections per weight first. A `turn` that rises with
     /// each connection spreads connections by weight among servers that are equally busy.
     #[must_use]

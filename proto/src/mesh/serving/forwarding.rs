@@ -36,6 +36,8 @@ const UNREACHABLE_AFTER: Span = Span::from_ms(10_000);
 pub(crate) struct ForwardingState {
     forwarder: Option<ForwarderSeen>,
     decided: Option<Forwarding>,
+    /// The endpoints whose visitors would have to wait here for a start.
+    pub(super) awaited: BTreeSet<Name>,
     /// Since when each server can serve each endpoint.
     ready_since: Since<(Name, NodeId)>,
     /// Since when each peer can forward to this node.
@@ -65,6 +67,10 @@ impl ForwardingState {
         if !fresh.is_some_and(|before| is_same(&before.report, &row.report)) {
             self.expedite();
         }
+    }
+
+    pub(super) fn has_working_forwarder(&self) -> bool {
+        self.forwarder.as_ref().is_some_and(|seen| seen.problem.is_none())
     }
 
     /// A restarted holder has not watched its peers for long enough to list any.
@@ -184,6 +190,11 @@ impl Mesh {
         for (name, spec, forward) in self.forwarded_endpoints() {
             let mut weights = self.weights(now, name, forward.serve);
             let (admission, diverted_percent) = match forward.serve {
+                Serve::One if self.awaits_start(name) && !self.joining.is_isolated() => {
+                    let is_holder = self.serving().contains_key(name);
+                    weights.retain(|node, _| *node != self.me && !is_holder);
+                    (Admission::WithLease, 100)
+                }
                 Serve::One => (Admission::WithLease, 0),
                 Serve::All => self.own_share(&mut weights),
             };
@@ -261,7 +272,7 @@ impl Mesh {
     }
 
     fn listed(&self, now: Instant) -> BTreeSet<IpAddr> {
-        let can_receive = self.forwarding.forwarder.as_ref().is_some_and(|seen| seen.problem.is_none());
+        let can_receive = self.forwarding.has_working_forwarder();
         let steady = self.forwarding.connected_since.lasting(now, LISTED_AFTER).filter(|_| can_receive);
         let forwarders = steady.filter_map(|node| self.forwarder_of(*node));
         forwarders.flat_map(|seen| seen.public.iter().copied().take(ADDRESSES_MAX)).collect()

@@ -422,7 +422,8 @@ impl Mesh {
     /// While the holder waits for a fault to end, or one application works, visitors get what they would without stead.
     pub(super) fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let is_waiting = self.waits(name) && self.features.placement.has_worked(name);
-        let is_starting = |spec| self.is_starting(spec) && !self.handovers.has(name) && !is_waiting;
+        let shows_start = !(is_waiting || self.handovers.has(name) || self.awaits_start(name));
+        let is_starting = |spec| shows_start && self.is_starting(spec);
         let is_out = |spec| (self.has_failed(spec) || is_starting(spec)) && !self.serves_in_part(spec);
         let on = self.leases.serving.get(name).is_some_and(|serving| is_out(&serving.spec));
         let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.holding_page != on)

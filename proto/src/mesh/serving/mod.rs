@@ -13,3 +13,4 @@ pub(super) mod shutdown;
 mod since;
 pub(super) mod tiebreak;
 pub(super) mod token_server;
+mod waiting_visitors;
