@@ -14,7 +14,10 @@ use stead_proto::id::NodeId;
 use stead_proto::order::Act;
 use tokio::time::{Instant, sleep, timeout};
 
-const PAUSE: Duration = Duration::from_millis(50);
+/// Each look costs every server its whole status. So the longer a wait lasts, the rarer the looks.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+const LOOKS_PER_WAIT: u32 = 30;
 
 /// Prompts on a terminal; without one, requires `--yes`.
 pub(crate) async fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
@@ -116,9 +119,10 @@ pub(crate) async fn until_within(
     what: &str,
     is_so: impl Fn(&Agreement<'_>) -> bool,
 ) -> bool {
+    let begun = Instant::now();
     let asking = async {
         while !is_so(&Agreement::of(&session.ask_again().await)) {
-            sleep(PAUSE).await;
+            sleep((begun.elapsed() / LOOKS_PER_WAIT).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     };
     timeout(within, progress::during(what, asking)).await.is_ok()
