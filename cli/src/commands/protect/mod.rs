@@ -14,6 +14,7 @@ mod containers;
 #[cfg(test)]
 mod containers_tests;
 mod cron;
+mod distance;
 mod estimate;
 #[cfg(target_os = "linux")]
 pub(super) mod export;

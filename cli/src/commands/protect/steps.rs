@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** Each step can be repeated, and the site keeps running if the command ends at any point.
 
+use super::distance;
 use super::estimate;
 use super::overrides::Managed;
 use super::runner::{AGAIN, Runner, failed_on_server as failed, success_of, wait};
@@ -129,6 +130,7 @@ impl Steps<'_> {
                     let copying = watched(watch, self.copy_databases(session, start));
                     estimate::during(&self.standby.host, self.kb_of_databases_and_mirrors(), copying).await?;
                     self.remove_seed().await.map_err(failed)?;
+                    distance::tell_cost_of_writes(session, &self.first.name, &self.standby.name).await;
                     return self.ask_for_relay(session, start.reached).await;
                 }
                 Step::ProveBackups => self.prove_backups(session).await?,
