@@ -289,11 +289,12 @@ fn the_readme_has_its_figures_from_the_measurements() {
         let numbers = parts.map(|part| part.trim_matches(['.', ',']).to_owned());
         numbers.filter(|number| !number.is_empty()).collect()
     };
-    let (readme, measured) = (read("README.md"), numbers(&read("docs/measurements.md")));
+    let readme = read("README.md");
+    let measured = numbers(&["docs/speed.md", "docs/measurements.md"].map(read).concat());
     let section = readme.split("\n## ").find(|section| section.starts_with("Figures\n")).unwrap();
     let quoted = numbers(section);
     assert!(quoted.len() >= 4, "{quoted:?}");
-    assert!(quoted.is_subset(&measured), "docs/measurements.md lacks some of {quoted:?}");
+    assert!(quoted.is_subset(&measured), "the measurements lack some of {quoted:?}");
 }
 
 #[test]
