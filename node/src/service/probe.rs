@@ -39,8 +39,11 @@ pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Dura
     let may_repeat =
         service.job.is_some() && matches!(service.check, Check::Http { .. }) && late_after < limit;
     let answer = async {
-        if let Some(job) = service.job_without_own_check() {
-            return Ok((job_check::run(job).await?, None));
+        // After an error, the command tells a failure of this node from one of the job.
+        if let Some(job) = service.job_without_own_check()
+            && let Ok(probed) = job_check::run(job).await
+        {
+            return Ok((probed, None));
         }
         tokio::select! {
             biased;
