@@ -607,7 +607,7 @@ async fn only_a_leader_takes_proposals_and_only_such_as_fit() {
     let longest = vec![1; COMMAND_FRAME_BYTES_MAX];
     let mut last = 0;
     for _ in 0..12 {
-        last = cluster.node(1).propose(longest.clone(), Duration::from_secs(5)).await.unwrap().0;
+        last = cluster.node(1).propose(longest.clone(), TIMEOUT).await.unwrap().0;
     }
     for node in [1, 2, 3] {
         cluster.node(node).await_applied(last, TIMEOUT).await.unwrap();
