@@ -12,6 +12,8 @@ use stead_proto::state::State;
 
 pub(super) const LAST: &str =
     "Revoke the tokens that stead had, and delete the mesh's directory in ~/.config/stead on this machine.";
+/// A server that has lost power as the primary often has one.
+const FIND_EARLIER_COPIES: &str = r"find / -regex '.*stead/.*\(previous\|replaced\)-[0-9T]*Z' -prune";
 
 /// The server that goes on, as ssh shows it.
 pub(super) struct Kept<'a> {
@@ -66,6 +68,11 @@ pub(super) fn all(agreement: &Agreement<'_>, state: &State, kept: &Kept<'_>) -> 
         } else {
             format!("Point the application to the own port of the database {name}. Until then systemd passes port {port} on; afterwards run {command}.")
         });
+    }
+    if !site.databases.is_empty() {
+        steps.push(format!(
+            "Look for earlier copies of a database on {server}: `{FIND_EARLIER_COPIES}`. They no longer expire. Delete those that you do not need."
+        ));
     }
     steps.extend(for_others(agreement, state, kept.member));
     for (_, host) in site.endpoints.values().flat_map(|spec| spec.domains()) {

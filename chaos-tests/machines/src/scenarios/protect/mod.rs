@@ -225,14 +225,18 @@ impl Scene {
         self.case.expect_in_redis(&web1, "unsaved")?;
         self.check_jobs([&web1, &web2])?;
         self.laptop.wait_for("stead unprotect --check")?;
-        self.laptop.enter("stead unprotect")?;
+        let said = self.laptop.enter("stead unprotect")?;
         self.visitor.wait_until_served()?;
         self.visitor.report("during `stead unprotect`");
         world.machine("web1")?.reboot()?;
         let (web1, server) = (world.machine("web1")?.shell()?, self.visitor.wait_until_served()?);
         ensure!(server == "web1" && web1.run(&format!("sha256sum {own_files}"))? == self.checksums);
         let left = web1.run("find /srv /opt /root /etc/systemd -name '*override.yaml' -o -name 'stead*' ! -path '/srv/blog/db/*'; docker network ls --quiet --filter label=stead || true")?;
-        ensure!(left.is_empty(), "stead has left {left}");
+        // If the loss of power has hit a commit, web1 has got a new copy and kept the old one. The operator must learn of that.
+        let search = said.split('`').find(|words| words.starts_with("find ")).unwrap_or("true");
+        let copies = web1.run(&format!("{search} 2> /dev/null || true"))?;
+        let is_named = |path: &str| copies.lines().any(|copy| path.starts_with(copy));
+        ensure!(left.lines().all(is_named), "stead has left {left}");
         if site.title == NOTES.title { Ok(()) } else { self.visitor.check_writes(site, &web1) }
     }
 }
