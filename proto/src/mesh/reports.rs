@@ -25,6 +25,8 @@ pub(super) struct Reporter {
     previous: [u8; 32],
     last: Instant,
     hurried: bool,
+    /// Jobs start only with a report, and visitors may wait for them.
+    jobs_start: Instant,
     /// It changes only with the log, so it is not signed for each report.
     progress: Option<(Progress, Signed<Progress>)>,
 }
@@ -38,6 +40,7 @@ impl Reporter {
             previous: [0; 32],
             last: Instant::ZERO,
             hurried: true,
+            jobs_start: Instant::NEVER,
             progress: None,
         }
     }
@@ -62,8 +65,9 @@ impl Reporter {
         self.progress.get_or_insert_with(sign).1.clone()
     }
 
-    pub(super) const fn deadline(&self) -> Instant {
-        self.last.after(if self.hurried { REPORT_GAP_MIN } else { REPORT_EVERY })
+    pub(super) fn deadline(&self) -> Instant {
+        let earliest = self.last.after(REPORT_GAP_MIN);
+        if self.hurried { earliest } else { self.jobs_start.clamp(earliest, self.last.after(REPORT_EVERY)) }
     }
 }
 
@@ -230,6 +234,9 @@ impl Mesh {
             out.push(Effect::Task(Task::RememberCertificate { node: from, claim }));
         }
         self.compare_heads(now, report, out);
+        if self.features.jobs.must_answer(self.context(), report) {
+            self.reporter.expedite();
+        }
         self.remember_row(Row { received: now, report: report.clone(), signed: signed.clone() });
         self.follow_token_server(now, out);
         self.show_report_to_features(now, out);
@@ -250,6 +257,7 @@ impl Mesh {
             }
         }
         self.peer_table.take_row(row);
+        self.reporter.jobs_start = self.features.jobs.next_start(self.context());
     }
 
     pub(super) fn take_service(

@@ -199,6 +199,37 @@ fn the_successor_of_a_holder_that_freezes_its_jobs_waits_less() {
     );
 }
 
+/// Unlike [`run_until`], this tells the agents nothing, because each observation causes a report.
+fn wait_in_silence(world: &mut World, is_done: impl Fn(&World) -> bool) -> u64 {
+    let mut passed_ms = 0;
+    while passed_ms < 30_000 && !is_done(world) {
+        world.run_ms(10);
+        passed_ms += 10;
+    }
+    passed_ms
+}
+
+#[test]
+fn jobs_start_when_their_wait_ends_and_not_with_the_next_regular_report() {
+    for last_report_ms in [1_200, 1_450] {
+        let (mut world, holder, successor) = freezing();
+        world.crash(holder);
+        wait_in_silence(&mut world, |world| world.holders() == [successor]);
+        run_until(&mut world, last_report_ms, None, |_| false);
+        let waited_ms = last_report_ms + wait_in_silence(&mut world, |world| runs(world, successor));
+        assert!(waited_ms.abs_diff(FROZEN_WITHIN.as_ms()) <= 30, "{waited_ms}");
+    }
+}
+
+#[test]
+fn idle_servers_answer_a_new_holder_at_once() {
+    let (mut world, _, successor) = freezing();
+    world.order(Act::Move { endpoint: www(), to: successor });
+    run_until(&mut world, 5_000, None, |world| world.holders() == [successor]);
+    let waited_ms = wait_in_silence(&mut world, |world| runs(world, successor));
+    assert!(waited_ms <= 100, "{waited_ms}");
+}
+
 #[test]
 fn such_a_holder_keeps_the_lease_while_its_jobs_stop() {
     for (is_stubborn, wanted_ms) in [(false, 0..1_000), (true, 8_000..9_000)] {

@@ -7,7 +7,7 @@ use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::liveness::Row;
 use crate::mesh::Context;
-use crate::report::ServiceSeen;
+use crate::report::{Report, ServiceSeen};
 use crate::rules::Rules;
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
@@ -83,8 +83,8 @@ impl OwnJobs {
             jobs.follow(tenures.get(name).copied(), next);
             let role = match jobs.tenure {
                 Some((Tenure { since, is_leaving: false, is_data_writable, .. }, first)) => {
-                    let each = self.servers.keys().map(|node| jobs_on(context, *node, name, (since, first)));
-                    Role::Holder { since, others: each.min().unwrap_or(OtherJobs::Idle), is_data_writable }
+                    let others = jobs_on_all(context, &self.servers, name, (since, first));
+                    Role::Holder { since, others, is_data_writable }
                 }
                 Some((Tenure { may_finish: true, .. }, _)) => Role::Finishing,
                 None if is_expected(context, now, name) => Role::Expected,
@@ -96,6 +96,25 @@ impl OwnJobs {
             self.orders.clone_from(&orders);
             orders
         })
+    }
+
+    /// When [`Self::run`] would first start jobs that wait only for those of other servers.
+    pub(crate) fn next_start(&self, context: Context<'_>) -> Instant {
+        let start = |(name, order): (&Name, &Order)| {
+            let (Tenure { since, is_leaving, is_data_writable, .. }, first) =
+                self.endpoints.get(name)?.tenure?;
+            context.state.site.jobs_of(name).next()?;
+            let waits = order.permit == Permit::Wait && is_data_writable && !is_leaving;
+            waits.then(|| since.after(jobs_on_all(context, &self.servers, name, (since, first)).wait()))
+        };
+        self.orders.iter().filter_map(start).min().unwrap_or(Instant::NEVER)
+    }
+
+    /// Whether this report tells of a new holder, whose jobs wait for this server's answer.
+    pub(crate) fn must_answer(&self, context: Context<'_>, report: &Report) -> bool {
+        let before = context.peer_table.last_report(report.from);
+        let is_new = |name: &&Name| report.holds(name) && !before.is_some_and(|before| before.holds(name));
+        self.endpoints.keys().filter(is_new).any(|name| context.state.site.jobs_of(name).next().is_some())
     }
 
     pub(crate) fn take(&mut self, endpoint: &Name, seen: JobsSeen) {
@@ -246,6 +265,16 @@ impl EndpointJobs {
     fn problem(&self, name: &Name) -> Option<String> {
         self.problems.as_ref()?.get(name).cloned()
     }
+}
+
+/// The least that is known of one of these servers.
+fn jobs_on_all(
+    context: Context<'_>,
+    servers: &BTreeMap<NodeId, Instant>,
+    endpoint: &Name,
+    lease: (Instant, Place),
+) -> OtherJobs {
+    servers.keys().map(|node| jobs_on(context, *node, endpoint, lease)).min().unwrap_or(OtherJobs::Idle)
 }
 
 /// `first` is this server's first report with the lease. A node that was idle when it had that one proves the order without a clock.

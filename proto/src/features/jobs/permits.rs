@@ -94,7 +94,7 @@ pub struct Permits {
 
 impl OtherJobs {
     /// From the start of a lease until none of them runs.
-    const fn wait(self) -> Span {
+    pub(super) const fn wait(self) -> Span {
         match self {
             Self::Unknown => SUCCESSOR_WAITS,
             Self::Freeze => FROZEN_WITHIN,
