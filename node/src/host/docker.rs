@@ -1,4 +1,4 @@
-//! Asks Docker about a container, or has it make or start one. Visitors may be waiting, so this uses Docker's socket where there is one:
+//! Asks Docker about a container, or has it make, start or stop one. Visitors may be waiting, so this uses Docker's socket where there is one:
 //! the program `docker` needs longer to start than the answer takes.
 
 use std::io;
@@ -45,10 +45,44 @@ pub(super) async fn list() -> io::Result<Option<String>> {
 }
 
 pub(crate) async fn start(container: &str) -> io::Result<()> {
-    match socket_for(container).await {
-        Some(socket) => request(socket, &format!("POST /containers/{container}/start"), "").await.map(drop),
-        None => run(&["start", container]).await.map(drop),
-    }
+    order(container, "start", &["start"], ANSWER_WITHIN).await
+}
+
+/// Gives the container the time that it allows itself.
+pub(crate) async fn stop(container: &str, deadline: Duration) -> io::Result<()> {
+    order(container, "stop", &["stop"], deadline).await
+}
+
+pub(crate) async fn stop_or_kill_after(container: &str, grace: Duration) -> io::Result<()> {
+    let seconds = grace.as_secs().to_string();
+    order(container, &format!("stop?t={seconds}"), &["stop", "-t", &seconds], grace + ANSWER_WITHIN).await
+}
+
+/// `signal` is a name such as TERM.
+pub(crate) async fn kill(container: &str, signal: &'static str) -> io::Result<()> {
+    order(
+        container,
+        &format!("kill?signal={signal}"),
+        &["kill", &format!("--signal={signal}")],
+        ANSWER_WITHIN,
+    )
+    .await
+}
+
+/// Ends when the container does not run. It fails at once if there is none.
+pub(crate) async fn wait(container: &str, deadline: Duration) -> io::Result<()> {
+    order(container, "wait", &["wait"], deadline).await
+}
+
+/// `path` and `words` are the same order, for the socket and for the program.
+async fn order(container: &str, path: &str, words: &[&str], deadline: Duration) -> io::Result<()> {
+    let answer = match socket_for(container).await {
+        Some(socket) => {
+            request_within(socket, &format!("POST /containers/{container}/{path}"), "", deadline).await
+        }
+        None => program::output_of(Command::new("docker").args(words).arg(container), deadline).await,
+    };
+    answer.map(drop)
 }
 
 /// `definition` is JSON. The program `docker` has no command for that.
@@ -77,8 +111,17 @@ async fn run(words: &[&str]) -> io::Result<String> {
     program::output_of(Command::new("docker").args(words), ANSWER_WITHIN).await
 }
 
-/// With HTTP/1.0, the body comes in one piece, and ends with the connection.
 async fn request(socket: &Path, method_and_path: &str, json: &str) -> io::Result<String> {
+    request_within(socket, method_and_path, json, ANSWER_WITHIN).await
+}
+
+/// With HTTP/1.0, the body comes in one piece, and ends with the connection.
+async fn request_within(
+    socket: &Path,
+    method_and_path: &str,
+    json: &str,
+    deadline: Duration,
+) -> io::Result<String> {
     let mut answer = Vec::new();
     let exchange = async {
         let mut stream = UnixStream::connect(socket).await?;
@@ -87,7 +130,7 @@ async fn request(socket: &Path, method_and_path: &str, json: &str) -> io::Result
         stream.write_all(format!("{method_and_path} HTTP/1.0\r\n{headers}\r\n\r\n{json}").as_bytes()).await?;
         stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await
     };
-    let result = timeout(ANSWER_WITHIN, exchange).await.unwrap_or_else(|late| Err(late.into()));
+    let result = timeout(deadline, exchange).await.unwrap_or_else(|late| Err(late.into()));
     result.map_err(|error| {
         let text = format!("Docker does not answer at {}: {error}", socket.display());
         io::Error::new(io::ErrorKind::NotConnected, text)
@@ -102,7 +145,7 @@ fn body_of(answer: &[u8]) -> io::Result<String> {
         return Err(io::Error::other("Docker's answer is incomplete"));
     };
     let body = String::from_utf8_lossy(answer.get(length..).unwrap_or_default());
-    // 304 says that the container runs already.
+    // 304 says that the container has started or stopped already.
     if matches!(response.code, Some(200..300 | 304)) {
         return Ok(body.into());
     }

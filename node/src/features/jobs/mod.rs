@@ -154,8 +154,10 @@ async fn keep_all(
     age: Duration,
 ) -> BTreeMap<Name, JobsSeen> {
     let (site, mut found, mut markers) = (&state.site, BTreeMap::new(), BTreeMap::new());
-    let freshness = if age < SETTLED_AFTER { Freshness::New } else { Freshness::Recent };
     for (endpoint, order) in orders {
+        // Only a server without a permit must prove that it is idle. With one, visitors may wait for the start.
+        let must_prove = age < SETTLED_AFTER && !matches!(order.permit, Permit::Run(_));
+        let freshness = if must_prove { Freshness::New } else { Freshness::Recent };
         let place = Place::new(root, endpoint.as_str());
         let (seen, programs) = keep(&place, order, state, me, endpoint, freshness).await;
         if order.permit == Permit::Stop && !seen.is_idle && age >= FINISH_WITHIN {

@@ -1,4 +1,4 @@
-//! The units and containers of one endpoint's jobs, by `systemctl` and `docker`.
+//! The units and containers of one endpoint's jobs, by systemd and Docker.
 
 use std::io;
 use std::time::Duration;
@@ -7,12 +7,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use stead_proto::features::jobs::permits::{FINISH_MAX, KILL_AFTER};
 use stead_proto::features::jobs::spec::JobTarget;
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use super::control::run;
 use super::stop_timeouts;
-use crate::base::program;
 use crate::host::containers::Inspected;
 use crate::host::docker;
 use crate::host::recent::Freshness;
@@ -154,10 +152,8 @@ impl Programs {
     /// Gives each job the time that it allows itself. Stores come last, because the others may still write to them.
     pub(super) async fn finish(&self) {
         let (stores, others) = self.split();
-        let stop_container = async |name| {
-            let _ = program::output_of(Command::new("docker").arg("stop").arg(name), FINISH_WITHIN).await;
-        };
-        tokio::join!(others.ask_units_to_stop(), join_all(others.containers.iter().map(stop_container)));
+        let containers = others.containers.iter().map(|name| docker::stop(name, FINISH_WITHIN));
+        tokio::join!(others.ask_units_to_stop(), join_all(containers));
         others.ended().await;
         if timeout(GRACE, others.stop_leftovers()).await.is_err() {
             others.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
@@ -184,7 +180,7 @@ impl Programs {
             others.ask_units_to_stop().await;
             others.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
         };
-        let containers = others.containers.iter().map(|name| run("docker", ["kill", name]));
+        let containers = others.containers.iter().map(|name| docker::kill(name, "KILL"));
         tokio::join!(kill_units, join_all(containers));
     }
 
@@ -207,7 +203,7 @@ impl Programs {
 
     async fn ask_to_stop(&self) {
         // `docker stop` would kill it after ten seconds.
-        let containers = self.containers.iter().map(|name| run("docker", ["kill", "--signal=TERM", name]));
+        let containers = self.containers.iter().map(|name| docker::kill(name, "TERM"));
         tokio::join!(self.ask_units_to_stop(), join_all(containers));
     }
 
@@ -227,8 +223,7 @@ impl Programs {
                 self.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
             }
         };
-        let seconds = grace.as_secs().to_string();
-        let containers = self.containers.iter().map(|name| run("docker", ["stop", "-t", &seconds, name]));
+        let containers = self.containers.iter().map(|name| docker::stop_or_kill_after(name, grace));
         tokio::join!(stop_or_kill_units, join_all(containers));
     }
 
@@ -257,10 +252,7 @@ impl Programs {
     /// The caller sets the deadline of this and the next.
     async fn ended(&self) {
         self.units_ended().await;
-        for name in &self.containers {
-            // It fails at once if there is no such container.
-            let _ = program::output_of(Command::new("docker").arg("wait").arg(name), FINISH_WITHIN).await;
-        }
+        join_all(self.containers.iter().map(|name| docker::wait(name, FINISH_WITHIN))).await;
     }
 
     async fn units_ended(&self) {
