@@ -135,6 +135,8 @@ fn ruleset(table: &str, rules: &Rules, later: i32) -> String {
     let (mut keep, mut finish) = (Vec::new(), Vec::new());
     // The first table may have diverted it already.
     let mut arrive = vec![format!("iif != lo meta mark {FORWARDER_MARK:#x} accept")];
+    // As in the table of the reset rule, which a reload of the firewall removes for a moment.
+    arrive.push(format!("meta mark {REFUSED_MARK:#x} meta l4proto udp reject"));
     let reply =
         |mark: u32| format!("ct mark {REPLY_MARK:#x} ct direction reply meta mark set {mark:#x} accept");
     let mut tracked = vec![

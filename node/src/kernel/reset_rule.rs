@@ -1,4 +1,5 @@
-//! Answers visitors of a closed port with a TCP reset, so that browsers try the next address at once.
+//! Answers visitors of a closed port with a TCP reset, so that browsers try the next address at once. HTTP/3 gets ICMP's
+//! "port unreachable".
 //!
 //! The gate marks refused packets (`bpf/gate.bpf.c`), and one early nft rule rejects them. The rule works
 //! without the agent. Without the rule, the port is still closed but does not answer.
@@ -30,8 +31,9 @@ impl ResetRule {
     /// # Errors
     /// nft's error message.
     pub fn ensure_installed(&mut self) -> Result<(), nft::Error> {
+        // An earlier release has left only the rule for TCP.
         let is_installed = self.kernel.as_mut().is_some_and(|kernel| {
-            kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 0)
+            kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 1)
         });
         if is_installed { Ok(()) } else { nft::run(&ruleset(&self.table)) }
     }
@@ -52,6 +54,7 @@ fn table(instance: &str) -> String {
 fn ruleset(table: &str) -> String {
     format!(
         "add table inet {table}\ndelete table inet {table}\ntable inet {table} {{\n  chain {CHAIN} {{\n    type filter hook prerouting \
-         priority -350; policy accept;\n    meta mark {MARK:#x} meta l4proto tcp reject with tcp reset\n  }}\n}}\n"
+         priority -350; policy accept;\n    meta mark {MARK:#x} meta l4proto tcp reject with tcp reset\n    \
+         meta mark {MARK:#x} meta l4proto udp reject\n  }}\n}}\n"
     )
 }

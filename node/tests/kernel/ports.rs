@@ -94,6 +94,26 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
 
 #[needs(root, "ip", "nft")]
 #[test]
+fn a_closed_port_refuses_http3_at_once() {
+    bench(|bench| {
+        let _ports = Ports::guard(bench, FallbackLevel::Tcx);
+        ResetRule::of("test-mesh").ensure_installed().unwrap();
+        for (address, peer) in OWN.into_iter().zip([IpAddr::V4(PEER4), IpAddr::V6(PEER6)]) {
+            let _server = UdpSocket::bind((address, SITE)).unwrap();
+            let told = bench.at_peer(|| {
+                let browser = UdpSocket::bind((peer, 0)).unwrap();
+                browser.connect((address, SITE)).unwrap();
+                browser.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+                browser.send(b"quic").unwrap();
+                browser.recv(&mut [0]).map_err(|error| error.kind())
+            });
+            assert_eq!(told, Err(ErrorKind::ConnectionRefused), "{address}");
+        }
+    });
+}
+
+#[needs(root, "ip", "nft")]
+#[test]
 fn a_port_closes_by_itself_and_the_other_servers_get_through() {
     bench(|bench| {
         let (mut ports, _listeners) = (Ports::guard(bench, FallbackLevel::Tcx), listeners());

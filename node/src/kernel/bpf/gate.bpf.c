@@ -8,8 +8,8 @@
 // gate of an earlier run is still attached and can no longer be opened. An unreadable slot counts as closed.
 //
 // DNS endpoints have no address of their own, so their ports on this host's addresses are gated. A closed
-// port refuses TCP connections, so that a browser tries the next address at once: the segment gets
-// REFUSED_MARK, and nft answers with a reset (reset_rule.rs). Without nft, only resets can leave a closed
+// port refuses visitors, so that a browser tries the next address at once: the packet gets REFUSED_MARK, and
+// nft answers with a reset, or for UDP with ICMP (reset_rule.rs). Without nft, only resets can leave a closed
 // port, and visitors wait. Peers are let through, because they check whether the site works here.
 // With forwarding, nft gives refused segments to the forwarder instead (divert.rs), whose own segments pass.
 //
@@ -165,10 +165,10 @@ static __always_inline int port(struct __sk_buff *skb, __u32 source, __u32 desti
 		return state;
 	if (is(skb, egress ? destination : source, ipv4, FRIEND))
 		return NOT_GATED;
-	if (next == NEXT_UDP)
-		return CLOSED;
 	if (!egress)
 		return REFUSED;
+	if (next == NEXT_UDP)
+		return CLOSED;
 	if (skb->mark == FORWARDER_MARK)
 		return NOT_GATED;
 	__u8 flags;
