@@ -20,8 +20,8 @@ const VENDORS: [(&str, &str); 5] = [
 
 pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
     let serving = || servers.iter().filter(|server| server.role.serves());
-    let known = || serving().filter_map(|server| Some((server, service_of(server)?)));
-    let proposal = proposal(&serving().map(service_of).collect());
+    let known = || serving().filter_map(|server| Some((server, provider_of(&server.vendor)?)));
+    let proposal = proposal(&serving().map(|server| provider_of(&server.vendor)).collect());
     let mut found = Findings::default();
     for (name, spec) in &site.endpoints {
         let unreached = known().find(|(_, service)| match &spec.driver {
@@ -71,8 +71,8 @@ pub(super) fn token_risk(service: &str) -> Option<String> {
     Some(format!("an intruder on a server that has the {service} token can {reach}"))
 }
 
-fn service_of(server: &Server) -> Option<&'static str> {
-    VENDORS.iter().find(|(vendor, _)| *vendor == server.vendor).map(|(_, service)| *service)
+pub(crate) fn provider_of(vendor: &str) -> Option<&'static str> {
+    VENDORS.iter().find(|(known, _)| *known == vendor).map(|(_, service)| *service)
 }
 
 fn proposal(services: &BTreeSet<Option<&str>>) -> String {

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Only [`live`] changes anything, and every token that could not be tested is reported as untested.
 
-mod advice;
+pub(crate) mod advice;
 pub(crate) mod live;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -18,6 +18,7 @@ mod distance;
 mod estimate;
 #[cfg(target_os = "linux")]
 pub(super) mod export;
+mod floating_ip;
 mod following;
 #[cfg(test)]
 mod following_tests;
@@ -143,6 +144,8 @@ pub(super) struct ProtectArgs {
     /// For rfc2136, the primary name server
     #[arg(long, value_name = "ADDRESS")]
     dns_server: Option<String>,
+    #[command(flatten)]
+    floating: floating_ip::FloatingIpArgs,
     /// A webhook for notifications, such as a topic at ntfy.sh; saved as notify.url [default: ask, or nobody]
     #[arg(long, value_name = "URL")]
     notify: Option<String>,
@@ -411,6 +414,7 @@ async fn site_file(
                 "{shown} exists, and `stead protect` has not written it. Choose another --site"
             )));
         }
+        floating_ip::refuse_another(args, &file.site)?;
         note(&format!("Going on with {shown}."));
         return with_recipient(args, file);
     }
@@ -431,6 +435,7 @@ async fn site_file(
     }
     let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
     let mut choices = questions::choices(args, &plan, names).await?;
+    choices.floating_ip = floating_ip::choose(args, [first.provider, standby.provider]).await?;
     choices.offsite = offsite::choose(args).await?;
     choices.addresses = [first, standby]
         .iter()
@@ -448,6 +453,9 @@ async fn site_file(
     let left_behind = questions::names_left_behind(&choices, &draft);
     if !left_behind.is_empty() {
         return Err(Failure::Usage(format!("{}\nNothing was changed.", left_behind.join("\n"))));
+    }
+    if let Some(floating_ip) = &choices.floating_ip {
+        floating_ip.warn_of_other_family(&published);
     }
     questions::keep_ipv6(
         &mut choices,

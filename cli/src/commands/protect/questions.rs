@@ -20,7 +20,7 @@ use stead_proto::features::absence::accounting::Part;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 
-/// Without `addresses`, `cnames`, `offsite`, `reload` and `left_out`.
+/// Without `addresses`, `cnames`, `floating_ip`, `offsite`, `reload` and `left_out`.
 pub(super) async fn choices(
     args: &ProtectArgs,
     plan: &Plan,
@@ -160,7 +160,7 @@ fn zone_of(host: &str) -> String {
     labels.get(labels.len().saturating_sub(if has_suffix { 3 } else { 2 })..).unwrap_or_default().join(".")
 }
 
-async fn ask(args: &ProtectArgs, question: &str, flag: &str) -> Result<String, Failure> {
+pub(super) async fn ask(args: &ProtectArgs, question: &str, flag: &str) -> Result<String, Failure> {
     let unanswered = || Failure::Usage(format!("{question} Add {flag}. Nothing was changed."));
     answer(args, question).await.ok_or_else(unanswered)
 }

@@ -1,8 +1,8 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
 use super::certbot::Served;
-use super::following;
 use super::plan::{Fate, Place, Plan};
+use super::{floating_ip, following};
 use crate::client::aliases::Lead;
 use crate::features::absence;
 use crate::features::database::section::keys_of;
@@ -44,6 +44,7 @@ pub(super) struct Choices {
     pub(super) dns: String,
     pub(super) zone: String,
     pub(super) dns_server: Option<String>,
+    pub(super) floating_ip: Option<floating_ip::Chosen>,
     pub(super) webhook: Option<String>,
     pub(super) offsite: Option<String>,
     pub(super) rehearses: bool,
@@ -286,6 +287,7 @@ impl Text {
         let mut keys = Vec::from_iter(domains.first().map(|host| ("host", quoted(host))));
         let aliases = Vec::from_iter(domains.iter().skip(1).map(|name| alias(name, choices)));
         keys.extend((!aliases.is_empty()).then(|| ("aliases", format!("[{}]", aliases.join(", ")))));
+        keys.extend(choices.floating_ip.iter().flat_map(floating_ip::Chosen::keys));
         keys.extend([
             ("ports", format!("{:?}", Vec::from_iter(plan.ports.iter().chain(&plan.other_ports)))),
             ("services", list(needed)),
@@ -295,8 +297,13 @@ impl Text {
             ("start", quoted("once")),
             ("home", quoted(&choices.servers[0])),
         ]);
+        let router = if choices.floating_ip.is_some() {
+            "The provider routes them to the server"
+        } else {
+            "Each server forwards them to the one"
+        };
         self.section(
-            "Where visitors arrive. Each server forwards them to the one that serves the site. For the last four keys, see docs/your-server.md.",
+            &format!("Where visitors arrive. {router} that serves the site. For the last four keys, see docs/your-server.md."),
             &format!("endpoint.{ENDPOINT}"),
             &keys,
         );

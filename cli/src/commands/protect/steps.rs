@@ -58,6 +58,8 @@ pub(super) struct Server {
     /// As this machine resolves it.
     pub(super) address: Option<IpAddr>,
     pub(super) runs_stead: bool,
+    /// As `service` of a floating IP.
+    pub(super) provider: Option<&'static str>,
     pub(super) survey: Survey,
 }
 

@@ -566,6 +566,7 @@ pub(super) fn survey(lines: &str) -> Survey {
 
 pub(super) fn site_of(plan: &Plan) -> SiteFile {
     let choices = Choices {
+        floating_ip: None,
         cnames: [("blog.example.org".into(), Lead::Unknown)].into(),
         statuses: [("www.example.org".into(), 200)].into(),
         servers: ["old", "new", "tiny"].map(String::from),

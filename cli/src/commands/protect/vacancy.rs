@@ -6,6 +6,7 @@ use super::steps::{Server, name};
 use super::survey::Survey;
 use crate::commands::deploy::targets::ip_of;
 use crate::exit::Failure;
+use crate::preflight::advice::provider_of;
 use crate::progress;
 use crate::words::size;
 use std::net::IpAddr;
@@ -47,12 +48,13 @@ pub(super) async fn read_server(ssh: &str, name: Name, destination: &str) -> Res
         if system.needs_sudo() {
             host.use_sudo();
         }
-        application::survey(&host).await.map(|said| (host, said, system.runs_stead()))
+        application::survey(&host).await.map(|said| (host, said, system))
     };
     let read = progress::during(&format!("reading what runs on {destination}"), reading).await;
-    let (host, said, runs_stead) =
+    let (host, said, system) =
         read.map_err(|error| Failure::Failed(format!("{error}\nNothing was changed.")))?;
-    Ok(Server { name, host, address, runs_stead, survey: Survey::parse(&said)? })
+    let (runs_stead, provider) = (system.runs_stead(), provider_of(system.fact("vendor")));
+    Ok(Server { name, host, address, runs_stead, provider, survey: Survey::parse(&said)? })
 }
 
 /// Why a server cannot be the standby.
