@@ -37,3 +37,11 @@ impl Guide {
         Ok(())
     }
 }
+
+/// The lines of a section that has one block.
+pub(crate) fn only_block(page: &str, heading: &str) -> anyhow::Result<Vec<String>> {
+    let mut guide = Guide::open(page, heading)?;
+    let lines = guide.next_block()?;
+    guide.close()?;
+    Ok(lines)
+}

@@ -7,7 +7,7 @@
 //!
 //! **Invariant.** This package links no part of stead. A scenario sees only what an operator and a visitor see.
 //!
-//! Deliberately absent: providers, and the loss of unsynced writes. All machines but a virtual one share
+//! Deliberately absent: real providers, and the loss of unsynced writes. All machines but a virtual one share
 //! the host's kernel and clock.
 
 mod distance;
@@ -17,6 +17,7 @@ mod host;
 mod image;
 mod laptop;
 mod machine;
+mod picture;
 mod program;
 mod scenarios;
 mod share;
@@ -43,7 +44,7 @@ use std::time::Instant;
 use std::{iter, panic, thread};
 use world::World;
 
-const GROUPS: [&str; 3] = ["protect", "life", "speed"];
+const GROUPS: [&str; 5] = ["protect", "life", "speed", "browsers", "manual"];
 
 /// Run the shipped program on whole Debian machines. Needs root.
 #[derive(Debug, Parser)]

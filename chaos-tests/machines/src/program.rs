@@ -1,6 +1,6 @@
 //! The build of stead under test.
 
-use crate::guide::Guide;
+use crate::guide::only_block;
 use crate::host::output_of;
 use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
@@ -16,10 +16,7 @@ pub(crate) enum Program {
 
 /// The lines of the README's block "Deploy it".
 pub(crate) fn readme_commands() -> anyhow::Result<Vec<String>> {
-    let mut guide = Guide::open("README.md", "Deploy it")?;
-    let commands = guide.next_block()?;
-    guide.close()?;
-    Ok(commands)
+    only_block("README.md", "Deploy it")
 }
 
 pub(crate) fn is_installation(line: &str) -> bool {

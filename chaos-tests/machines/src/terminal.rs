@@ -12,6 +12,8 @@ const QUESTION: &[u8] = b"[y/N] ";
 const WHOM_TO_NOTIFY: &[u8] = b"or nothing for nobody.\n";
 /// And that for a place outside the mesh.
 const WHERE_TO_BACK_UP: &[u8] = b"or nothing for nowhere.\n";
+/// And its offer of a floating IP, if the host is at a provider that it knows.
+const WHICH_FLOATING_IP: &[u8] = b"or nothing for none.\n";
 /// The laptop's receiver of notifications.
 pub(crate) const WEBHOOK: &str = "http://10.90.1.2:8000/phone";
 
@@ -41,7 +43,7 @@ pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
             keyboard.write_all(b"y\n")?;
         } else if text.ends_with(WHOM_TO_NOTIFY) {
             writeln!(keyboard, "{WEBHOOK}")?;
-        } else if text.ends_with(WHERE_TO_BACK_UP) {
+        } else if text.ends_with(WHERE_TO_BACK_UP) || text.ends_with(WHICH_FLOATING_IP) {
             writeln!(keyboard)?;
         }
     }

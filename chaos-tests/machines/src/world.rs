@@ -79,6 +79,14 @@ impl World {
             .with_context(|| format!("there is no machine {name}"))
     }
 
+    /// Writes a file that outlasts the machines.
+    pub(crate) fn keep_file(&self, name: &str, content: &str) -> anyhow::Result<()> {
+        let path = self.enclosure.directory.with_file_name(name);
+        std::fs::write(&path, content)?;
+        println!("wrote {}", path.display());
+        Ok(())
+    }
+
     /// Prints the mesh's status and the end of each agent's log, as far as they can be had.
     pub(crate) fn print_logs(&self) {
         for machine in &self.machines {

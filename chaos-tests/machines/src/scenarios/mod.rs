@@ -24,6 +24,7 @@ use crate::image::{Debian, Image, SERVER};
 use crate::laptop;
 use crate::sites::{SHOP, THREE_APPLICATIONS, WORDPRESS};
 use crate::world::World;
+use protect::browsers::{self, Address};
 use protect::cases;
 use protect::restored::Place;
 
@@ -341,6 +342,27 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "The same for three units of Django",
         cases::SHOP_BEHIND_NGINX_IMAGES,
         |world| protect::speed::play(world, &protect::speed::OF_NATIVE),
+    ),
+    on_trixie(
+        "manual-native",
+        "The Quickstart and \"Something is wrong\", word for word, for Django",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        |world| protect::manual::play(world, &cases::SHOP_BEHIND_NGINX, "/etc/nginx/sites-enabled/site"),
+    ),
+    on_trixie("manual-compose", "The same for WordPress in Compose", cases::COMPOSE_BLOG_IMAGES, |world| {
+        protect::manual::play(world, &cases::COMPOSE_BLOG, "/srv/blog/nginx.conf")
+    }),
+    on_trixie(
+        "browsers-domain",
+        "How long Chromium and Firefox wait after a move and a power cut, with HTTP/2 and HTTP/3",
+        browsers::IMAGES,
+        |world| browsers::play(world, Address::Domain),
+    ),
+    on_trixie(
+        "browsers-floating",
+        "The same with `stead protect --floating-ip`",
+        browsers::IMAGES,
+        |world| browsers::play(world, Address::FloatingIp),
     ),
     on_trixie(
         "standby-stopped",

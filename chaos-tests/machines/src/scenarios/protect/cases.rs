@@ -22,7 +22,7 @@ const EMPTY_FOR_BLOG: Image = Image::offering(
     "nginx php-fpm php-mysql mariadb-server wordpress wordpress-theme-twentytwentythree",
 );
 
-const EMPTY_FOR_SHOP: Image =
+pub(super) const EMPTY_FOR_SHOP: Image =
     Image::offering("empty-for-shop", "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3");
 
 const EMPTY_WITHOUT_NGINX: Image = Image::offering(

@@ -1,5 +1,6 @@
 //! `stead protect` puts one running server on two, without a change of the operator's files. Then that server loses power.
 
+pub(super) mod browsers;
 pub(super) mod cases;
 pub(super) mod certbot;
 pub(super) mod docker_run;
@@ -9,6 +10,7 @@ pub(super) mod hostile;
 pub(super) mod interrupted;
 pub(super) mod large;
 pub(super) mod life;
+pub(super) mod manual;
 pub(super) mod rehearsed;
 pub(super) mod restored;
 pub(super) mod speed;
