@@ -435,7 +435,8 @@ async fn site_file(
     }
     let names = [&first.name, &standby.name, &name_and_destination(witness)?.0].map(ToString::to_string);
     let mut choices = questions::choices(args, &plan, names).await?;
-    choices.floating_ip = floating_ip::choose(args, [first.provider, standby.provider]).await?;
+    let floating_ip = floating_ip::choose(args, [first.provider, standby.provider]).await?;
+    choices.floating_ip = floating_ip.as_ref().map(floating_ip::Chosen::keys);
     choices.offsite = offsite::choose(args).await?;
     choices.addresses = [first, standby]
         .iter()
@@ -454,7 +455,7 @@ async fn site_file(
     if !left_behind.is_empty() {
         return Err(Failure::Usage(format!("{}\nNothing was changed.", left_behind.join("\n"))));
     }
-    if let Some(floating_ip) = &choices.floating_ip {
+    if let Some(floating_ip) = floating_ip {
         floating_ip.warn_of_other_family(&published);
     }
     questions::keep_ipv6(

@@ -1,8 +1,8 @@
 //! Writes a plan as an ordinary site.toml, with comments.
 
 use super::certbot::Served;
+use super::following;
 use super::plan::{Fate, Place, Plan};
-use super::{floating_ip, following};
 use crate::client::aliases::Lead;
 use crate::features::absence;
 use crate::features::database::section::keys_of;
@@ -44,7 +44,8 @@ pub(super) struct Choices {
     pub(super) dns: String,
     pub(super) zone: String,
     pub(super) dns_server: Option<String>,
-    pub(super) floating_ip: Option<floating_ip::Chosen>,
+    /// Its keys for the endpoint.
+    pub(super) floating_ip: Option<[(&'static str, String); 2]>,
     pub(super) webhook: Option<String>,
     pub(super) offsite: Option<String>,
     pub(super) rehearses: bool,
@@ -287,7 +288,7 @@ impl Text {
         let mut keys = Vec::from_iter(domains.first().map(|host| ("host", quoted(host))));
         let aliases = Vec::from_iter(domains.iter().skip(1).map(|name| alias(name, choices)));
         keys.extend((!aliases.is_empty()).then(|| ("aliases", format!("[{}]", aliases.join(", ")))));
-        keys.extend(choices.floating_ip.iter().flat_map(floating_ip::Chosen::keys));
+        keys.extend(choices.floating_ip.iter().flatten().cloned());
         keys.extend([
             ("ports", format!("{:?}", Vec::from_iter(plan.ports.iter().chain(&plan.other_ports)))),
             ("services", list(needed)),
