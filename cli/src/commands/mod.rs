@@ -76,7 +76,7 @@ enum Command {
     Agent(agent::AgentArgs),
     Demo(demo::DemoArgs),
     SampleSite(demo::SampleSiteArgs),
-    Protect(protect::ProtectArgs),
+    Protect(Box<protect::ProtectArgs>),
     Deploy(DeployArgs),
     #[cfg(target_os = "linux")]
     Forwarder(companions::ForwarderArgs),
