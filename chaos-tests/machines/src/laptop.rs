@@ -89,6 +89,17 @@ impl Laptop {
         until(&format!("`{line}` succeeds"), PATIENCE_SECONDS, || self.shell.run(line))
     }
 
+    /// Waits until this server answers for the site itself, at its own address.
+    pub(crate) fn wait_until_served_by(&self, server: &str) -> anyhow::Result<()> {
+        let request = format!(
+            "curl --silent --fail --max-time 0.5 --insecure --connect-to ::{server}: https://{HOST}/"
+        );
+        self.wait_for(&format!(
+            "{request} --write-out '%header{{x-server}}' --output /dev/null | grep {server}"
+        ))
+        .map(drop)
+    }
+
     /// Fails unless the firewall is on at these servers, by their own kernels.
     pub(crate) fn check_firewalls(&self, servers: &[&str]) -> anyhow::Result<()> {
         for server in servers {

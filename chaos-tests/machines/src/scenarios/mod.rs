@@ -286,6 +286,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::docker_run::play,
     ),
     on_trixie(
+        "protect-floating",
+        "A floating IP: `stead unprotect` with and without a mesh, and a revoked token",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::floating::play,
+    ),
+    on_trixie(
         "protect-roundcube",
         "Roundcube, as a public guide sets it up, is protected, loses power, and is given back",
         protect::guides::IMAGES,

@@ -8,9 +8,10 @@ use clap::Args;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use stead_node::floating::REGIONS;
-use stead_proto::site::Site;
+use stead_proto::site::{Driver, Site};
 
 const TOKEN_FILE: &str = "floating-ip.token";
+const NO_ADDRESS: &str = "--provider, --region and --provider-api are for a floating IP: name it with --floating-ip ADDRESS, or leave them out";
 
 #[derive(Debug, Args)]
 pub(super) struct FloatingIpArgs {
@@ -75,9 +76,14 @@ pub(super) async fn choose(
         (Some(_), None) => {
             return Err(refusal("name the provider of the floating IP, such as --provider hetzner"));
         }
-        (None, None) => return Ok(None),
+        (None, None) => (None, String::new()),
     };
-    let Some(address) = address else { return Ok(None) };
+    let Some(address) = address else {
+        if provider.is_some() || region.is_some() || provider_api.is_some() {
+            return Err(refusal(NO_ADDRESS));
+        }
+        return Ok(None);
+    };
     let mut region = region.clone();
     if region.is_none() && REGIONS.iter().any(|(provider, _)| *provider == service) {
         region = Some(questions::ask(args, "In which region is the floating IP?", "--region REGION").await?);
@@ -87,6 +93,11 @@ pub(super) async fn choose(
         return Err(refusal(&format!("save a token of {service} as {}", token.display())));
     }
     Ok(Some(Chosen { address, service, region, api: provider_api.clone() }))
+}
+
+pub(super) fn of(site: &Site) -> Option<IpAddr> {
+    let floating = site.endpoints.values().find(|spec| matches!(spec.driver, Driver::FloatingIp(_)));
+    floating.map(|spec| spec.address)
 }
 
 /// Once site.toml is written, it decides.
@@ -136,6 +147,9 @@ mod tests {
         };
         let flag = "--floating-ip 203.0.113.10";
         assert_eq!(chosen("", ["vultr"; 2]).await, "Ok(None)");
+        for lone in ["--provider vultr", "--region eu"] {
+            assert!(chosen(lone, ["vultr", "aws"]).await.contains(NO_ADDRESS));
+        }
         assert!(chosen(flag, ["vultr", "aws"]).await.contains("--provider"));
         assert!(chosen(flag, ["aws"; 2]).await.contains("--region"));
         assert!(chosen(flag, ["vultr"; 2]).await.contains("save a token of vultr"));

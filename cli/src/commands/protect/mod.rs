@@ -242,7 +242,8 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         && !context.exists()
     {
         let [kept, standby] = servers.map(|server| (server.name.clone(), server.host.destination().into()));
-        Begun { kept, standby, witness: name_and_destination(witness)? }.record(&context)?;
+        let floating_ip = floating_ip::of(&file.site);
+        Begun { kept, standby, witness: name_and_destination(witness)?, floating_ip }.record(&context)?;
     }
     let steps = Steps {
         goal,

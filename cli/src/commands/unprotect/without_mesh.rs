@@ -10,7 +10,7 @@ use crate::progress;
 use crate::words::hex;
 use std::path::Path;
 use stead_deploy::servers::dependents::{Dependents, Part};
-use stead_deploy::servers::{Host, RemoteError, Ssh, Survey};
+use stead_deploy::servers::{Host, RemoteError, Ssh, Survey, leaving};
 use stead_proto::id::Name;
 
 struct Server<'a> {
@@ -51,6 +51,17 @@ pub(super) async fn run(
         (Err(_), Err(_)) => vec![&kept],
     };
     result.next_steps.extend(next_steps::for_callers(name, &kept.dependents));
+    let mut address = None;
+    if let Some(floating_ip) = begun.floating_ip {
+        let found = leaving::address_command(&kept.host, floating_ip).await;
+        let found = found.map_err(|error| refused(error.to_string()))?;
+        // Without a quorum, the agent has given the address up.
+        let command = found.unwrap_or_else(|| format!("ip address replace {floating_ip} dev lo"));
+        result.next_steps.push(format!(
+            "The domain may point to the floating IP. Point it to {name}, or make this permanent there before the next reboot: `{command}`"
+        ));
+        address = Some(command);
+    }
     result.next_steps.push(format!(
         "Check that the domain points to {name}, and delete its TXT records _stead, if there are any."
     ));
@@ -63,12 +74,15 @@ pub(super) async fn run(
         .await?;
         for Server { name: own_name, host, dependents, .. } in in_order {
             let part = if *own_name == name { Part::Kept } else { Part::GivenUp };
-            let removed = progress::during(
-                &format!("removing stead from {own_name}"),
-                remove_from(host, dependents, part),
-            )
-            .await;
-            removed
+            let removing = async {
+                remove_from(host, dependents, part).await?;
+                match &address {
+                    Some(command) if *own_name == name => leaving::add_address(host, command).await,
+                    Some(_) | None => Ok(()),
+                }
+            };
+            progress::during(&format!("removing stead from {own_name}"), removing)
+                .await
                 .map_err(|error| Failure::Failed(format!("{error}\nRun the same command again to go on.")))?;
             result.removed_from.push(own_name.to_string());
         }

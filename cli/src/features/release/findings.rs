@@ -10,7 +10,7 @@ use stead_proto::features::release::rehearsal::Verdict;
 use stead_proto::features::release::{Comparison, PART};
 use stead_proto::id::{Digest, NodeId};
 use stead_proto::incident::IncidentKind;
-use stead_proto::site::{Driver, Site};
+use stead_proto::site::Site;
 use stead_proto::state::State;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
@@ -147,16 +147,6 @@ fn untested_entrances(state: &State) -> Vec<Finding> {
             let text =
                 format!("Only a drill shows that the firewalls of a standby let the visitors of {name} in.");
             let remedy = format!("Run `stead drill {name}` after you have changed a firewall.");
-            found.push(Unchecked.finding(Kind::Failover, text).remedy(remedy).about(name.as_str()));
-        }
-    }
-    for (name, spec) in &site.endpoints {
-        if matches!(&spec.driver, Driver::FloatingIp(floating) if floating.dns.is_some()) {
-            let text = format!(
-                "Nothing tests whether the provider would move the floating IP of {name}. If it does not, visitors follow the domain, which takes minutes."
-            );
-            let remedy =
-                format!("Run `stead drill {name}`, and check that the domain stays at {}.", spec.address);
             found.push(Unchecked.finding(Kind::Failover, text).remedy(remedy).about(name.as_str()));
         }
     }

@@ -1,7 +1,7 @@
 //! What is missing for the failures that three weeks usually bring.
 
 use super::{APPLY, Facts, PlannedAbsence};
-use crate::json::Severity::{Advice, Risk};
+use crate::json::Severity::{Advice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind};
 use crate::stored_text::drill::has_worked;
 use crate::words::day;
@@ -11,6 +11,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::incident_text::IncidentText;
 use stead_proto::limits::DAY_MS;
 use stead_proto::roster::{OperatorRole, Standing};
+use stead_proto::site::{Driver, Site};
 use stead_proto::state::State;
 use stead_proto::what_if::SimulatedMesh;
 
@@ -22,6 +23,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(servers(facts));
     found.extend(facts.state.site.endpoints.keys().filter_map(|name| failover(facts, absence, name)));
     let site = &facts.state.site;
+    found.extend(floating_ips(site));
     // With `[rebuild]`, that says so.
     if !absence.is_started && site.rebuild.is_none() && (site.follows() || !site.databases.is_empty()) {
         let text = "Until an absence has begun, the mesh leaves some answers to a break-in to you.";
@@ -104,6 +106,23 @@ fn failover(facts: &Facts<'_>, absence: &PlannedAbsence, name: &Name) -> Option<
         (None, Some(_)) => return None,
     };
     Some(Risk.finding(Kind::Failover, text).remedy(format!("Run `stead drill {name}`.")).about(name.as_str()))
+}
+
+/// With a domain as fallback, a server to which the provider cannot route is no fault: it may be at another provider.
+fn floating_ips(site: &Site) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (name, spec) in &site.endpoints {
+        if matches!(&spec.driver, Driver::FloatingIp(floating) if floating.dns.is_some()) {
+            let text = format!(
+                "Only a drill shows that the provider moves the floating IP of {name} to each server. If it does not, visitors follow the domain, \
+                 which takes minutes."
+            );
+            let remedy =
+                format!("Run `stead drill {name}`, and check that the domain stays at {}.", spec.address);
+            found.push(Unchecked.finding(Kind::Failover, text).remedy(remedy).about(name.as_str()));
+        }
+    }
+    found
 }
 
 /// The time of the approved release, if nothing but a drill tries it on a standby.

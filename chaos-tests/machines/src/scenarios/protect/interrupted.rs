@@ -1,7 +1,7 @@
 //! No stop of `stead protect` is a dead end: the same command goes on, also with an edited site.toml, and `stead unprotect` goes back.
 
 use super::cases::Case;
-use super::{PROTECT, Scene};
+use super::{PROTECT, Scene, check_leftovers};
 use crate::laptop::HOST;
 use crate::terminal::WEBHOOK;
 use crate::world::World;
@@ -54,8 +54,7 @@ impl Scene {
             let said = self.laptop.enter("stead unprotect --keep web1 --yes")?;
             ensure!(said.contains(CRONTAB), "`unprotect` does not name the cron job");
             self.web1.run(&format!("rm -f /var/tmp/dump.gz; {DUMP}; zgrep rows /var/tmp/dump.gz"))?;
-            let left = self.web1.run("pgrep -l stead || true; find /srv /etc/systemd -name '*override.yaml' -o -name 'stead*' ! -path '/srv/blog/db/*'")?;
-            ensure!(left.is_empty(), "after step {step}, stead has left {left}");
+            check_leftovers(&self.web1, &said)?;
             ensure!(self.visitor.wait_until_served()? == "web1");
             self.visitor.report(&format!("while step {step} was undone"));
             self.visitor.check_writes(self.case.site, &self.web1)?;

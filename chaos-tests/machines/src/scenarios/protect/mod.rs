@@ -4,6 +4,7 @@ pub(super) mod browsers;
 pub(super) mod cases;
 pub(super) mod certbot;
 pub(super) mod docker_run;
+pub(super) mod floating;
 pub(super) mod grown;
 pub(super) mod guides;
 pub(super) mod hostile;
@@ -11,6 +12,7 @@ pub(super) mod interrupted;
 pub(super) mod large;
 pub(super) mod life;
 pub(super) mod manual;
+mod provider;
 pub(super) mod rehearsed;
 pub(super) mod restored;
 pub(super) mod speed;
@@ -233,12 +235,20 @@ impl Scene {
         world.machine("web1")?.reboot()?;
         let (web1, server) = (world.machine("web1")?.shell()?, self.visitor.wait_until_served()?);
         ensure!(server == "web1" && web1.run(&format!("sha256sum {own_files}"))? == self.checksums);
-        let left = web1.run("find /srv /opt /root /etc/systemd -name '*override.yaml' -o -name 'stead*' ! -path '/srv/blog/db/*'; docker network ls --quiet --filter label=stead || true")?;
-        // If the loss of power has hit a commit, web1 has got a new copy and kept the old one. The operator must learn of that.
-        let search = said.split('`').find(|words| words.starts_with("find ")).unwrap_or("true");
-        let copies = web1.run(&format!("{search} 2> /dev/null || true"))?;
-        let is_named = |path: &str| copies.lines().any(|copy| path.starts_with(copy));
-        ensure!(left.lines().all(is_named), "stead has left {left}");
+        check_leftovers(&web1, &said)?;
+        let networks = web1.run("docker network ls --quiet --filter label=stead || true")?;
+        ensure!(networks.is_empty(), "stead has left the networks {networks}");
         if site.title == NOTES.title { Ok(()) } else { self.visitor.check_writes(site, &web1) }
     }
+}
+
+/// `said` is what `stead unprotect` has printed. If a fault has hit a commit, the server has got a new copy of its database and kept the
+/// old one. The operator must learn of that.
+fn check_leftovers(server: &Shell, said: &str) -> anyhow::Result<()> {
+    let left = server.run("pgrep -l stead || true; find /srv /opt /root /etc/systemd -name '*override.yaml' -o -name 'stead*' ! -path '/srv/blog/db/*'")?;
+    let search = said.split('`').find(|words| words.starts_with("find ")).unwrap_or("true");
+    let copies = server.run(&format!("{search} 2> /dev/null || true"))?;
+    let is_named = |path: &str| copies.lines().any(|copy| path.starts_with(copy));
+    ensure!(left.lines().all(is_named), "stead has left {left}");
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use super::super::standby::{CERTIFICATES, FAULTS, FUNCTIONS, Fault};
 use super::{AWAY, Scene, cases};
 use crate::host::until;
-use crate::laptop::{HOST, PATIENCE_SECONDS};
+use crate::laptop::PATIENCE_SECONDS;
 use crate::world::World;
 use anyhow::ensure;
 use std::time::{Duration, Instant};
@@ -60,12 +60,7 @@ pub(crate) fn take_over(world: &mut World) -> anyhow::Result<()> {
         }
         let begun = Instant::now();
         world.machine(holder)?.lose_power()?;
-        let request = format!(
-            "curl --silent --fail --max-time 0.5 --insecure --connect-to ::{standby}: https://{HOST}/"
-        );
-        laptop.wait_for(&format!(
-            "{request} --write-out '%header{{x-server}}' --output /dev/null | grep {standby}"
-        ))?;
+        laptop.wait_until_served_by(standby)?;
         took.push(begun.elapsed());
         println!("{standby} has taken over after {:.1?}. It was rehearsing: {rehearses}", begun.elapsed());
         until("the copy is gone", PATIENCE_SECONDS, || shell.run("test ! -e /var/lib/stead-rehearsal"))?;

@@ -5,6 +5,7 @@
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use stead_proto::id::Name;
 
@@ -15,6 +16,9 @@ pub(crate) struct Begun {
     pub(crate) kept: (Name, String),
     pub(crate) standby: (Name, String),
     pub(crate) witness: (Name, String),
+    /// The domain may point to it already.
+    #[serde(default)]
+    pub(crate) floating_ip: Option<IpAddr>,
 }
 
 impl Begun {

@@ -55,13 +55,23 @@ impl Router for Fallback {
             && before != Target::OwnAddress
         {
             tracing::warn!(%failure, "the provider does not route the floating IP, so the domain points to this server instead");
+            // The last survey may be older than the failure.
+            self.floating_ip.close();
         }
         let addresses = match self.target {
             Target::Undecided => return Outcome::Waits,
             Target::FloatingIp => BTreeSet::from([self.floating_ip.address()]),
             Target::OwnAddress => held.addresses(context),
         };
-        self.domain.point(context, held, &addresses)
+        let outcome = self.domain.point(context, held, &addresses);
+        if matches!(outcome, Outcome::Done(_))
+            && let Some(why) = self.floating_ip.refusal(context)
+        {
+            return Outcome::Blocked(format!(
+                "{why}. The site stays here, but only its domain could move now"
+            ));
+        }
+        outcome
     }
 
     /// A server at another provider has no floating IP to check.

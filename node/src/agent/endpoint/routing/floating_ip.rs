@@ -56,15 +56,30 @@ impl FloatingIpRouter {
         Ok(self.provider.as_mut().expect("it was just opened"))
     }
 
-    /// The servers have no token, so the token server checks for each that the address could be routed to it.
+    /// Checks for each server that the address could be routed to it. With a domain as fallback, one is enough: the others may be at
+    /// another provider.
     fn survey(&self, context: &RoutingInputs) -> Result<(), Failure> {
         let state = context.states.borrow().clone();
         let servers =
             state.members.keys().filter(|node| state.is_server(**node) && !state.is_isolated(**node));
-        servers.into_iter().try_for_each(|node| {
+        let mut results = servers.map(|node| {
             let mut provider = floating::open(&self.floating, self.address, &state.signed_addresses(*node))?;
             provider.is_routed_here().and(provider.may_route())
-        })
+        });
+        if self.floating.dns.is_none() {
+            return results.try_for_each(|result| result);
+        }
+        best_of(results)
+    }
+
+    /// For an endpoint with a fallback: why the provider would route the address to no server, as with a revoked token.
+    pub(super) fn refusal(&mut self, context: &RoutingInputs) -> Option<String> {
+        // Only a token server knows the addresses by which the provider finds the other servers.
+        context.states.borrow().site.tokens.as_ref()?;
+        match self.survey_if_due(context) {
+            Err(Failure::Refused(why)) => Some(why),
+            Ok(()) | Err(_) => None,
+        }
     }
 
     /// The first one follows a takeover with the next check.
@@ -145,5 +160,37 @@ impl Router for FloatingIpRouter {
 
     fn forget_holder(&mut self) {
         self.close();
+    }
+}
+
+/// A refusal only if the provider has refused each server.
+fn best_of(results: impl Iterator<Item = Result<(), Failure>>) -> Result<(), Failure> {
+    let mut best = Ok(());
+    for result in results {
+        match result {
+            Ok(()) => return Ok(()),
+            Err(Failure::Refused(_)) if best.is_err() => {}
+            Err(failure) => best = Err(failure),
+        }
+    }
+    best
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn with_a_fallback_only_a_refusal_of_all_servers_counts() {
+        let refused = || Err(Failure::Refused("no such server".into()));
+        let outage = || Err(Failure::Transient("no answer".into()));
+        for (results, best) in [
+            ([refused(), Ok(())], Ok(())),
+            ([refused(), outage()], outage()),
+            ([outage(), refused()], outage()),
+            ([refused(), refused()], refused()),
+        ] {
+            assert_eq!(best_of(results.into_iter()), best);
+        }
     }
 }

@@ -29,6 +29,10 @@ impl Waits {
     pub(super) fn of(&self, browser: &str, kind: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.strip_prefix(&format!("{browser},{kind},")))
     }
+
+    pub(super) fn has_given_up(&self) -> bool {
+        self.0.lines().any(|line| line.ends_with('+'))
+    }
 }
 
 impl Desk {

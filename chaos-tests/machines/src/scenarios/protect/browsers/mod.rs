@@ -4,14 +4,14 @@
 //! that a resolver can have: the old holder comes first, and a lost one stays for a whole TTL.
 
 mod desk;
-mod provider;
 
-use super::{HOLDER, PROTECT, Scene, cases};
+use super::{HOLDER, PROTECT, Scene, cases, provider};
 use crate::host::{bash, output_of};
 use crate::image::Image;
 use crate::laptop::{self, HOST, Laptop};
 use crate::machine::Shell;
 use crate::world::World;
+use anyhow::ensure;
 use desk::{BROWSERS, Desk, KINDS, Waits};
 use std::time::Instant;
 
@@ -44,10 +44,11 @@ pub(crate) fn play(world: &mut World, address: Address) -> anyhow::Result<()> {
     world.machine("web1")?.lose_power()?;
     desk.begin_visits()?;
     call(&laptop.shell, "forget_web1_later")?;
-    wait_until_served_by(laptop, "web2")?;
+    laptop.wait_until_served_by("web2")?;
     println!("web2 serves after {:.1?}", begun.elapsed());
     columns.push(("from a loss of power on", desk.finish_visits()?));
     print_table(&columns);
+    ensure!(!columns.iter().any(|(_, waits)| waits.has_given_up()), "a browser has got no page");
     Ok(())
 }
 
@@ -83,13 +84,7 @@ fn after_move(laptop: &Laptop, desk: &Desk) -> anyhow::Result<Waits> {
 fn move_to(laptop: &Laptop, server: &str) -> anyhow::Result<()> {
     laptop.wait_for(&format!("stead move www --to {server}"))?;
     laptop.wait_for_status(HOLDER, server)?;
-    wait_until_served_by(laptop, server)
-}
-
-fn wait_until_served_by(laptop: &Laptop, server: &str) -> anyhow::Result<()> {
-    let request =
-        format!("curl --silent --fail --max-time 1 --insecure --connect-to ::{server}: https://{HOST}/");
-    laptop.wait_for(&format!("{request} --write-out '%header{{x-server}}' | grep {server}")).map(drop)
+    laptop.wait_until_served_by(server)
 }
 
 fn call(shell: &Shell, function: &str) -> anyhow::Result<()> {

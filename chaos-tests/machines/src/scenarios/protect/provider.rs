@@ -8,6 +8,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 pub(super) const FLOATING_IP: &str = "10.90.99.9";
+const TOKEN: &str = "secret";
 const API: &str = "10.90.1.1:8001";
 /// The numbers of the machines web1 and web2.
 const SERVERS: [u64; 2] = [2, 3];
@@ -23,17 +24,21 @@ pub(super) fn start(laptop: &Laptop) -> anyhow::Result<String> {
             }
         }
     });
-    laptop.shell.run("umask 077; echo secret > floating-ip.token")?;
+    laptop.shell.run(&format!("umask 077; echo {TOKEN} > floating-ip.token"))?;
     Ok(format!("--floating-ip {FLOATING_IP} --provider hetzner --provider-api http://{API}"))
 }
 
-fn answer(mut client: &TcpStream, assigned: &mut Option<u64>) -> anyhow::Result<()> {
+fn answer(client: &TcpStream, assigned: &mut Option<u64>) -> anyhow::Result<()> {
     let mut request = BufReader::new(client);
     let lines = request.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let head = Vec::from_iter(lines.map(|line| line.to_lowercase()));
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or_default()];
     request.read_exact(&mut body)?;
+    if !head.contains(&format!("authorization: bearer {TOKEN}")) {
+        let refusal = json!({ "error": { "code": "unauthorized", "message": "unable to authenticate" } });
+        return reply(client, "401 Unauthorized", &refusal);
+    }
     if head.first().is_some_and(|line| line.starts_with("post /floating_ips/1/actions/assign ")) {
         let wanted: Value = serde_json::from_slice(&body)?;
         let server = wanted.get("server").and_then(Value::as_u64).context("the request names no server")?;
@@ -45,5 +50,9 @@ fn answer(mut client: &TcpStream, assigned: &mut Option<u64>) -> anyhow::Result<
     let servers =
         SERVERS.map(|id| json!({ "id": id, "public_net": { "ipv4": { "ip": format!("10.90.{id}.2") } } }));
     let all = json!({ "floating_ip": floating_ip, "floating_ips": [floating_ip], "servers": servers, "action": { "status": "success" } });
-    Ok(client.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{all}").as_bytes())?)
+    reply(client, "200 OK", &all)
+}
+
+fn reply(mut client: &TcpStream, status: &str, body: &Value) -> anyhow::Result<()> {
+    Ok(client.write_all(format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}").as_bytes())?)
 }
