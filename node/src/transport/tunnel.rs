@@ -20,6 +20,7 @@ use stead_proto::roster::Contact;
 
 const ALPN: &[u8] = b"stead-forward/1";
 const SERVER_NAME: &str = "forward.stead";
+/// Only the side that has dialled sends these. The acknowledgement shows it that the other side lives.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// After this silence, all connections through a peer are reset.
 const IDLE_MS_MAX: u32 = 8_000;
@@ -56,7 +57,9 @@ impl Tunnel {
         let _ = set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
         let crypto = tls::server_config(identity, SERVER_NAME.into(), directory, vec![ALPN.into()]);
         let mut server = ServerConfig::with_crypto(Arc::new(crypto.map_err(io::Error::other)?));
-        server.transport_config(settings(streams_max(0), window_bytes)).max_incoming(HANDSHAKES_WAITING_MAX);
+        server
+            .transport_config(settings(streams_max(0), window_bytes, None))
+            .max_incoming(HANDSHAKES_WAITING_MAX);
         let endpoint = on_socket(identity, server, socket)?;
         Ok(Self { endpoint, key: LocalKey::new(identity).map_err(io::Error::other)?, window_bytes })
     }
@@ -66,7 +69,7 @@ impl Tunnel {
             tls::client_config(&self.key, Accept::Key(contact.key), ALPN).map_err(io::Error::other)?;
         let mut config = ClientConfig::new(Arc::new(crypto));
         // The side that accepts opens no streams.
-        config.transport_config(settings(0, self.window_bytes));
+        config.transport_config(settings(0, self.window_bytes, Some(KEEP_ALIVE)));
         Ok(self.endpoint.connect_with(config, contact.at, SERVER_NAME).map_err(io::Error::other)?.await?)
     }
 
@@ -76,7 +79,7 @@ impl Tunnel {
     }
 }
 
-fn settings(streams_max: u32, window_bytes: u32) -> Arc<TransportConfig> {
+fn settings(streams_max: u32, window_bytes: u32, keep_alive: Option<Duration>) -> Arc<TransportConfig> {
     let (mut settings, mut cubic, mut acks) =
         (TransportConfig::default(), CubicConfig::default(), AckFrequencyConfig::default());
     cubic.initial_window(FIRST_WINDOW_BYTES);
@@ -88,7 +91,7 @@ fn settings(streams_max: u32, window_bytes: u32) -> Arc<TransportConfig> {
         .stream_receive_window(window_bytes.into())
         .receive_window(CONNECTION_WINDOW_BYTES.into())
         .initial_rtt(Duration::from_millis(50))
-        .keep_alive_interval(Some(KEEP_ALIVE))
+        .keep_alive_interval(keep_alive)
         .max_idle_timeout(Some(VarInt::from_u32(IDLE_MS_MAX).into()))
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(Arc::new(cubic));

@@ -212,10 +212,14 @@ impl Text {
         let mut needed = Vec::new();
         if let Some(unit) = &plan.web_server {
             let (name, port) = (self.name("service", "web"), plan.ports.first().unwrap_or(&80));
-            let keys = [
+            let mut keys = vec![
                 ("check", format!("{{ tcp = {port} }}")),
                 ("restart", format!("{{ unit = {} }}", quoted(unit))),
             ];
+            // A site with jobs needs seconds to move, so ten checks a second would gain nothing.
+            if !plan.jobs.is_empty() {
+                keys.push(("every", quoted("500ms")));
+            }
             self.section("The web server runs on both servers.", &format!("service.{name}"), &keys);
             needed.push(name);
         }

@@ -8,6 +8,7 @@ use std::fs::{self, Permissions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::process::Pid;
 use serde::Deserialize;
@@ -17,7 +18,7 @@ use tokio::process::Command;
 
 use super::error::Error;
 use super::program::print;
-use crate::host::containers;
+use crate::host::{containers, docker};
 
 /// Those that the callers of [`Container::command`] may set. The others among them are removed.
 const VARIABLES: &str = "DATA SIDE TEXT ROLE KEEP PGHOST PGPORT PGDATABASE PGAPPNAME PGOPTIONS PGUSER LC_ALL \
@@ -163,9 +164,13 @@ impl Container {
         Ok(inspected.map_err(|error| Error::Refused(error.to_string()))?.first_process())
     }
 
-    /// Runs a subcommand of `docker` for this container.
-    pub(super) async fn control(&self, arguments: &[&str]) -> Result<(), Error> {
-        print(Command::new("docker").args(arguments).arg(&self.name)).await.map(drop)
+    pub(super) async fn start(&self) -> Result<(), Error> {
+        docker::start(&self.name).await.map_err(|error| Error::Refused(error.to_string()))
+    }
+
+    pub(super) async fn stop_or_kill_after(&self, seconds: u64) -> Result<(), Error> {
+        let stopped = docker::stop_or_kill_after(&self.name, Duration::from_secs(seconds)).await;
+        stopped.map_err(|error| Error::Refused(error.to_string()))
     }
 }
 

@@ -1,9 +1,11 @@
 //! The loop of one database on this server: look at it, let the keeper decide, publish, act.
 
 use std::collections::BTreeSet;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use stead_proto::features::database::relay::{RelayActivity, Target};
 use stead_proto::features::database::spec::DatabaseSpec;
 use stead_proto::features::database::{
@@ -13,9 +15,10 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::rules::Rules;
 use stead_proto::state::State;
 use stead_proto::time::Span;
+use tokio::io::unix::AsyncFd;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::block_in_place;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::confirmed::ConfirmedFile;
 use super::engine::Installed;
@@ -25,13 +28,15 @@ use super::password::Password;
 use super::peers::Peers;
 use super::start_hook::StartHook;
 use super::stops::Stops;
-use crate::base::clock;
+use crate::base::{clock, sys};
 use crate::features::Context;
 use crate::host::containers::Inspected;
 use crate::log_events;
 
 /// A crash is noticed after half of this, on average.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The same without the relay, while nothing changes. The end of the server's process ends this pause.
+const LOOK_RARELY: Duration = Duration::from_millis(500);
 /// The same after an action, and while writers wait for the next step.
 const LOOK_SOON: Duration = Duration::from_millis(2);
 /// The same while visitors wait for a restart.
@@ -107,6 +112,18 @@ pub(super) async fn run(context: Context, shared: Shared, name: Name) {
     }
 }
 
+/// The result is readable once the process has ended.
+fn watch_process(pid: u32) -> Option<AsyncFd<OwnedFd>> {
+    let process = pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
+    sys::await_reads(process).ok()
+}
+
+/// Waits longer than `pause` if it can watch the server's process meanwhile.
+async fn rest(process: Option<AsyncFd<OwnedFd>>, pause: Duration) {
+    let Some(process) = process else { return sleep(pause).await };
+    let _ = timeout(LOOK_RARELY, process.readable()).await;
+}
+
 impl Keeping {
     fn spec(&mut self) -> Option<(Arc<State>, DatabaseSpec)> {
         let state = self.context.states.borrow_and_update().clone();
@@ -118,7 +135,7 @@ impl Keeping {
     async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
         let mut keeper = Keeper::new(crate::base::random::number(), self.confirmed.last, Rules::SOUND);
         let (mut is_primary, mut restricted, mut stops) = (false, None, Stops::default());
-        let hook = self.install_hook(spec).await;
+        let (hook, mut before) = (self.install_hook(spec).await, None);
         loop {
             let mut local = installed.observe().await;
             local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
@@ -132,7 +149,9 @@ impl Keeping {
                 .zip(installed.address())
                 .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
             is_primary = record.is_some();
-            block_in_place(|| self.confirmed.store(keeper.confirmed()));
+            if keeper.confirmed() != self.confirmed.last {
+                block_in_place(|| self.confirmed.store(keeper.confirmed()));
+            }
             self.publish(seen.clone(), target).await;
             let action = stops.filter(spec, is_primary, seen.stage, action).await;
             if let Some(hook) = &hook {
@@ -146,6 +165,11 @@ impl Keeping {
             } else if pause == LOOK_EVERY {
                 self.tidy(&mut installed, &state).await;
             }
+            let is_idle = before.replace(local).as_ref() == before.as_ref()
+                && matches!(seen.stage, Stage::Primary | Stage::Following)
+                && self.shared.peers.borrow().values().all(|peer| peer.seen.is_some());
+            let may_rest = spec.is_direct && is_idle && pause == LOOK_EVERY;
+            let process = installed.address().filter(|_| may_rest).and_then(|(pid, _)| watch_process(pid));
             let quarantined = state.quarantined();
             if seen.stage != Stage::Primary || action.is_some() {
                 restricted = None;
@@ -159,7 +183,8 @@ impl Keeping {
                 keeper.finished(clock::now(), &action, result.map_err(|error| error.to_string()));
             }
             tokio::select! {
-                () = sleep(pause) => {}
+                () = rest(process, pause) => {}
+                Ok(()) = self.shared.held.changed() => {}
                 Ok(()) = self.context.states.changed() => {}
                 Ok(()) = self.shared.peers.changed() => {}
                 Ok(()) = self.shared.activity.changed() => {}

@@ -86,10 +86,10 @@ impl Startup {
                 return Ok(());
             }
             if !until(CONTAINER_DECIDES_WITHIN, || age(first).is_none() || has_server()).await {
-                container.control(&["stop", "-t", "1"]).await?;
+                container.stop_or_kill_after(1).await?;
             }
         }
-        container.control(&["start"]).await?;
+        container.start().await?;
         if until(PROCESS_WITHIN, has_server).await || self.is_under_way(Supervisor::Docker(container)).await?
         {
             return Ok(());

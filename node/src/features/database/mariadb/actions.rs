@@ -345,7 +345,7 @@ impl MariaDb {
     /// Only systemd or Docker can keep itself from restarting the server.
     async fn stop(&mut self) -> Result<(), Error> {
         let _slow = match &self.directory.container {
-            Some(container) => container.control(&["stop", "-t", "8"]).await,
+            Some(container) => container.stop_or_kill_after(8).await,
             None => program::systemctl("stop", self.dialect.unit).await,
         };
         if let Some(pid) = self.pid() {

@@ -126,7 +126,7 @@ impl Postgres {
     async fn stop(&mut self) -> Result<(), Error> {
         if let Some(container) = &self.directory.container {
             // If Docker hangs, the signals below still work.
-            let _ = container.control(&["stop", "-t", "8"]).await;
+            let _ = container.stop_or_kill_after(8).await;
         }
         if let Some(postmaster) = self.directory.postmaster() {
             self.directory.processes().stop(postmaster.pid, Signal::INT).await;
@@ -139,7 +139,7 @@ impl Postgres {
         self.directory.processes().kill(&[Signal::QUIT, Signal::KILL]).await?;
         match &self.directory.container {
             // Otherwise Docker may restart it.
-            Some(container) => container.control(&["stop", "-t", "1"]).await,
+            Some(container) => container.stop_or_kill_after(1).await,
             None => Ok(()),
         }
     }
