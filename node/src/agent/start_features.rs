@@ -1,5 +1,6 @@
 //! Starts the features.
 
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::base::config::Config;
@@ -47,7 +48,9 @@ pub(crate) fn start(
         )
         .run(),
     );
-    let orders = files::Orders { held: links.held.subscribe(), handovers: links.handovers.subscribe() };
+    let (permit_changes, permits) = watch::channel(());
+    let orders =
+        files::Orders { held: links.held.subscribe(), handovers: links.handovers.subscribe(), permits };
     tasks.spawn(files::run(context.clone(), calls.files, reads.files, orders));
     tasks.spawn(
         firewall::Keeper::new(
@@ -61,7 +64,7 @@ pub(crate) fn start(
         .run(),
     );
     tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
-    tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe()));
+    tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe(), permit_changes));
     tasks.spawn(locks::run(context.clone()));
     tasks.spawn(notify::heartbeat::run(context.clone()));
     tasks.spawn(placement::run(context.clone(), links.held.subscribe()));

@@ -20,18 +20,28 @@ pub(crate) struct Unit(String);
 impl Unit {
     pub(crate) async fn of(name: &str, freshness: Freshness) -> io::Result<Self> {
         static RECENT: Recent<(SystemTime, Option<PathBuf>), Unit> = Recent::new();
-        let ask = async {
-            let words = ["show", "--property=LoadState,ActiveState,InvocationID,Unit", "--", name];
-            program::output_of(Command::new("systemctl").args(words), ANSWER_WITHIN).await.map(Self)
-        };
+        let ask = async { show([name]).await.map(Self) };
         // Timers and sockets have no link.
         if freshness == Freshness::New || !name.ends_with(".service") {
             return ask.await;
         }
         let changed = Path::new(LINKS).metadata().and_then(|links| links.modified()).ok();
-        let link = Path::new(LINKS).join(format!("invocation:{name}")).read_link().ok();
+        let link = link_of(name);
         let stamp = changed.map(|changed| (changed, link.clone()));
         RECENT.get(name, stamp, ask, |unit| unit.changes_with(link.as_deref())).await
+    }
+
+    /// Asks about all of them at once.
+    pub(crate) async fn is_any_running(names: &[&str]) -> io::Result<bool> {
+        if names.is_empty() {
+            return Ok(false);
+        }
+        Ok(show(names.iter().copied()).await?.split("\n\n").any(|part| Self(part.into()).is_running()))
+    }
+
+    /// A hint that costs no program. It is no proof either way.
+    pub(crate) fn seems_to_run(service: &str) -> bool {
+        link_of(service).is_some()
     }
 
     /// The word that `systemctl is-active` prints.
@@ -75,6 +85,16 @@ impl Unit {
         let value = self.0.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         value.filter(|value| !value.is_empty())
     }
+}
+
+/// An empty line separates two units.
+async fn show(names: impl IntoIterator<Item = &str>) -> io::Result<String> {
+    let words = ["show", "--property=LoadState,ActiveState,InvocationID,Unit", "--"];
+    program::output_of(Command::new("systemctl").args(words).args(names), ANSWER_WITHIN).await
+}
+
+fn link_of(service: &str) -> Option<PathBuf> {
+    Path::new(LINKS).join(format!("invocation:{service}")).read_link().ok()
 }
 
 #[cfg(test)]

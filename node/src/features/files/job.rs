@@ -37,6 +37,18 @@ pub(crate) struct Orders {
     pub(crate) held: watch::Receiver<BTreeSet<Name>>,
     /// Those whose last changes it should send.
     pub(crate) handovers: watch::Receiver<BTreeMap<Name, Handover>>,
+    /// Changes when the jobs here have got or lost a permit.
+    pub(crate) permits: watch::Receiver<()>,
+}
+
+impl Orders {
+    pub(super) async fn changed(&mut self) -> Result<(), watch::error::RecvError> {
+        tokio::select! {
+            changed = self.held.changed() => changed,
+            changed = self.handovers.changed() => changed,
+            changed = self.permits.changed() => changed,
+        }
+    }
 }
 
 /// Of each peer. All directories share them.
@@ -187,11 +199,11 @@ impl Job {
         let _ = self.context.events.blocking_send(sent.into());
     }
 
-    /// `is_urgent` is asked after each tick.
+    /// `is_urgent` is asked after each tick, and when an order or a peer wakes this thread.
     pub(super) fn pause(&self, length: Duration, mut is_urgent: impl FnMut() -> bool) {
         let end = Instant::now() + length;
         while self.is_wanted() && Instant::now() < end {
-            std::thread::sleep(TICK);
+            std::thread::park_timeout(TICK);
             if is_urgent() {
                 return;
             }

@@ -40,7 +40,7 @@ use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec};
 use stead_proto::features::files::undo::{LISTED_MAX, Undo, UndoPreview};
-use stead_proto::id::Name;
+use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::FILES_SERVERS_MAX;
 use stead_proto::report::Report;
 use tokio::process::Command;
@@ -79,9 +79,24 @@ enum Shared {
     Mirror(Arc<mirror::Offer>),
 }
 
+impl Shared {
+    fn answer(&self, peer: NodeId, question: &Question) -> Answer {
+        match self {
+            Self::Directory(replica) => replica.answer(question),
+            Self::Database(offer) => offer.answer(peer, question),
+            Self::Mirror(offer) => offer.answer(peer, question),
+        }
+    }
+}
+
 type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
 
-pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Receiver<Asked>, orders: Orders) {
+pub(crate) async fn run(
+    mut context: Context,
+    call: Call,
+    mut asked: mpsc::Receiver<Asked>,
+    mut orders: Orders,
+) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
     let windows = job::Windows::default();
     loop {
@@ -101,20 +116,22 @@ pub(crate) async fn run(mut context: Context, call: Call, mut asked: mpsc::Recei
         }
         tokio::select! {
             changed = context.states.changed() => if changed.is_err() { return },
+            Ok(()) = orders.changed() => running.values().for_each(|(_, thread)| thread.thread().unpark()),
             Some((peer, frame, reply)) = asked.recv() => {
                 while answers.try_join_next().is_some() {}
                 let Ok((name, question)) = codec::decode::<(Name, Question)>(&frame, FRAME_BYTES_MAX) else { continue };
                 let is_allowed = state.files_servers(&name).contains(&peer) && answers.len() < ANSWERS_MAX;
-                let Some((shared, _)) = running.get(&name).filter(|_| is_allowed) else {
+                let Some((shared, thread)) = running.get(&name).filter(|_| is_allowed) else {
                     reply.send(encode(&Answer::Unready));
                     continue;
                 };
-                let shared = shared.clone();
-                answers.spawn_blocking(move || reply.send(encode(&match shared {
-                    Shared::Directory(replica) => replica.answer(&question),
-                    Shared::Database(offer) => offer.answer(peer, &question),
-                    Shared::Mirror(offer) => offer.answer(peer, &question),
-                })));
+                let (shared, thread) = (shared.clone(), thread.thread().clone());
+                answers.spawn_blocking(move || {
+                    reply.send(encode(&shared.answer(peer, &question)));
+                    if matches!(question, Question::Hurry) {
+                        thread.unpark();
+                    }
+                });
             }
             () = tokio::time::sleep(TICK), if !state.site.files.is_empty() || !running.is_empty() => {}
         }

@@ -22,6 +22,10 @@ use crate::host::recent::Freshness;
 use crate::host::units::Unit;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The same while visitors wait.
+const LOOK_SOON: Duration = Duration::from_millis(10);
+/// A mirror that is not ready by then needs so long that haste does not help.
+const MIRRORS_READY_WITHIN: Duration = Duration::from_secs(2);
 /// How often jobs that have stopped are started again.
 const START_EVERY: Duration = Duration::from_secs(5);
 
@@ -41,7 +45,7 @@ impl Watch {
     async fn until(&mut self, place: &Place, is_over: impl Fn() -> bool) -> io::Result<()> {
         while !is_over() {
             self.look(place)?;
-            sleep(LOOK_EVERY).await;
+            next_look().await;
         }
         Ok(())
     }
@@ -87,13 +91,20 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     }
     let keep_running = async {
         let (mut started, mut due) = (Programs::default(), Instant::now());
-        let mut once = StartOnce::default();
+        let (mut once, begun) = (StartOnce::default(), Instant::now());
         loop {
             let programs = place.programs();
             if place.must_stand_still() {
+                once.finish_starts().await;
                 remove(&place.marker())?;
             } else if !mark_if_ready(&place)? {
+                once.finish_starts().await;
+                remove(&place.marker())?;
                 (started, once) = Default::default();
+                if begun.elapsed() < MIRRORS_READY_WITHIN {
+                    sleep(LOOK_SOON).await;
+                    continue;
+                }
             } else if programs.starts_once {
                 once.step(&programs).await;
             } else if programs != started || Instant::now() >= due {
@@ -101,7 +112,10 @@ pub async fn run(directory: &Path) -> io::Result<()> {
                 programs.start().await;
                 (started, due) = (programs, Instant::now() + START_EVERY);
             }
-            sleep(LOOK_EVERY).await;
+            tokio::select! {
+                () = next_look() => {}
+                () = once.one_has_started() => {}
+            }
         }
     };
     let kept: io::Result<()> = tokio::select! {
@@ -156,25 +170,41 @@ pub async fn stop(directory: &Path) -> io::Result<()> {
     removed.and(programs.restore_timeouts().await)
 }
 
+/// All of the guard's loops wake at the same instants, because waking costs more than a look.
+async fn next_look() {
+    let now = Duration::from_nanos(clock::now().as_ns());
+    let late = u64::try_from(now.as_nanos() % LOOK_EVERY.as_nanos()).expect("it is less than one pause");
+    sleep(LOOK_EVERY.saturating_sub(Duration::from_nanos(late))).await;
+}
+
 fn should_freeze(place: &Place) -> bool {
     place.programs().freezes && cgroups::can_freeze()
 }
 
 /// Returns whether jobs may start. Who takes a mirror away from them then waits until the marker is gone, so the last check follows it.
 fn mark_if_ready(place: &Place) -> io::Result<bool> {
-    if place.are_mirrors_ready() {
-        if !place.marker().exists() {
-            std::fs::write(place.marker(), "")?;
-        }
-        if place.are_mirrors_ready() {
-            return Ok(true);
-        }
+    if !place.are_mirrors_ready() {
+        return Ok(false);
     }
-    remove(&place.marker()).map(|()| false)
+    if !place.marker().exists() {
+        std::fs::write(place.marker(), "")?;
+    }
+    Ok(place.are_mirrors_ready())
 }
 
 pub(super) async fn is_running(place: &Place, freshness: Freshness) -> io::Result<bool> {
     Ok(Unit::of(&unit(place), freshness).await?.is_running())
+}
+
+pub(super) fn seems_to_run(place: &Place) -> bool {
+    Unit::seems_to_run(&unit(place))
+}
+
+/// Ends when one of these guards seems to have ended.
+pub(super) async fn one_ends(places: &[Place]) {
+    while places.iter().all(seems_to_run) {
+        sleep(LOOK_SOON).await;
+    }
 }
 
 pub(super) async fn start(place: &Place) -> io::Result<()> {

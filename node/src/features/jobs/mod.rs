@@ -45,6 +45,7 @@ use programs::{FINISH_WITHIN, Programs};
 /// How often jobs are looked at, and how often while they stop.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOK_SOON: Duration = Duration::from_millis(100);
+const LOOK_BESIDE_GUARD: Duration = Duration::from_secs(1);
 /// The longer they take to stop, the rarer the looks.
 const LOOKS_PER_WAIT: u32 = 20;
 
@@ -63,10 +64,18 @@ struct Placed {
 
 type AllPlaced = BTreeMap<Name, Placed>;
 
-pub(crate) async fn run(context: Context, orders: watch::Receiver<BTreeMap<Name, Order>>) {
+/// `changes` is told when another kind of permit is on the disk.
+pub(crate) async fn run(
+    context: Context,
+    orders: watch::Receiver<BTreeMap<Name, Order>>,
+    changes: watch::Sender<()>,
+) {
     let (root, (sender, placed)) = (place::root_beside(&context.run_dir), watch::channel(None));
     // systemd and Docker may be slow, and must not delay a permit.
-    tokio::join!(place_permits(context.clone(), &root, orders, &sender), keep_jobs(context, &root, placed));
+    tokio::join!(
+        place_permits(context.clone(), &root, orders, &sender, &changes),
+        keep_jobs(context, &root, placed)
+    );
 }
 
 async fn place_permits(
@@ -74,6 +83,7 @@ async fn place_permits(
     root: &Path,
     mut orders: watch::Receiver<BTreeMap<Name, Order>>,
     placed: &watch::Sender<Option<AllPlaced>>,
+    changes: &watch::Sender<()>,
 ) {
     while orders.changed().await.is_ok() {
         let (orders, before) =
@@ -101,7 +111,9 @@ async fn place_permits(
         else {
             return;
         };
-        placed.send_if_modified(|before| std::mem::replace(before, all) != *before);
+        if placed.send_if_modified(|before| std::mem::replace(before, all) != *before) {
+            changes.send_replace(());
+        }
     }
 }
 
@@ -114,12 +126,17 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
         if std::mem::replace(&mut earlier, all.clone()) != all {
             ordered_at = std::time::Instant::now();
         }
-        let mut pause = Duration::MAX;
+        let (mut pause, mut ending) = (Duration::MAX, Vec::new());
         if let Some(all) = all {
+            let without_permit = all.iter().filter(|(_, order)| !matches!(order.permit, Permit::Run(_)));
+            ending.extend(without_permit.map(|(endpoint, _)| Place::new(root, endpoint.as_str())));
+            ending.retain(guard::seems_to_run);
             let found = keep_all(root, &state, context.me, &all, ordered_at.elapsed()).await;
             for ((endpoint, seen), order) in found.iter().zip(all.values()) {
                 if !seen.is_idle && !matches!(order.permit, Permit::Run(_)) {
-                    pause = pause.min((ordered_at.elapsed() / LOOKS_PER_WAIT).clamp(LOOK_SOON, LOOK_EVERY));
+                    // The end of a guard ends the pause, and a look would only slow the jobs' stop down.
+                    let least = if ending.is_empty() { LOOK_SOON } else { LOOK_BESIDE_GUARD };
+                    pause = pause.min((ordered_at.elapsed() / LOOKS_PER_WAIT).clamp(least, LOOK_EVERY));
                 } else if state.site.jobs_of(endpoint).next().is_some() {
                     pause = pause.min(LOOK_EVERY);
                 }
@@ -141,6 +158,7 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
                 return;
             },
             () = context.pause(Some(pause)) => {}
+            () = guard::one_ends(&ending), if !ending.is_empty() => {}
         }
     }
 }
@@ -188,10 +206,10 @@ async fn keep(
     let jobs = Vec::from_iter(site.jobs_of(endpoint));
     // A permit that expires during the look could still have started a job.
     let had_permit = place.has_valid_permit();
-    let (mut programs, mut problems, mut is_running) = (Programs::default(), BTreeMap::new(), false);
-    let mut runs = BTreeMap::new();
-    for (name, target) in &jobs {
-        let found = programs.add(target, freshness).await;
+    let targets = Vec::from_iter(jobs.iter().map(|(_, target)| *target));
+    let (mut programs, all_found) = Programs::look_at(&targets, freshness).await;
+    let (mut problems, mut runs, mut is_running) = (BTreeMap::new(), BTreeMap::new(), false);
+    for ((name, target), found) in jobs.iter().zip(all_found) {
         if site.files.values().any(|spec| site.redis_of(spec) == Some(*target)) {
             programs.set_store(target);
         }

@@ -72,17 +72,33 @@ impl Programs {
         &self.containers
     }
 
-    /// Adds a job, and looks at it.
-    pub(super) async fn add(&mut self, target: &JobTarget, freshness: Freshness) -> Found {
+    /// Looks at all jobs at the same time, because visitors may wait for the answer.
+    pub(super) async fn look_at(targets: &[&JobTarget], freshness: Freshness) -> (Self, Vec<Found>) {
+        let looks = Vec::from_iter(targets.iter().map(|target| Self::look_at_one(target, freshness)));
+        let (mut all, mut results) = (Self::default(), Vec::new());
+        for (one, found) in join_all(looks).await {
+            all.units.extend(one.units);
+            all.triggered.extend(one.triggered);
+            all.containers.extend(one.containers);
+            all.container_ids.extend(one.container_ids);
+            results.push(found);
+        }
+        (all, results)
+    }
+
+    async fn look_at_one(target: &JobTarget, freshness: Freshness) -> (Self, Found) {
+        let mut one = Self::default();
         let found = match target {
             JobTarget::Check => Ok(Found { is_running: false, run: None, problem: None }),
-            JobTarget::Unit(unit) => self.add_unit(unit, freshness).await,
+            JobTarget::Unit(unit) => one.add_unit(unit, freshness).await,
             JobTarget::Container(name) => {
-                self.containers.push(name.clone());
-                look_at_container(name, freshness, &mut self.container_ids).await
+                one.containers.push(name.clone());
+                look_at_container(name, freshness, &mut one.container_ids).await
             }
         };
-        found.unwrap_or_else(|error| Found { is_running: true, run: None, problem: Some(error.to_string()) })
+        let unknown =
+            |error: io::Error| Found { is_running: true, run: None, problem: Some(error.to_string()) };
+        (one, found.unwrap_or_else(unknown))
     }
 
     async fn add_unit(&mut self, name: &str, freshness: Freshness) -> io::Result<Found> {
@@ -124,8 +140,7 @@ impl Programs {
     }
 
     pub(super) async fn is_any_running(&self) -> io::Result<bool> {
-        let units = Vec::from_iter(self.all_units().cloned());
-        if are_running(&units).await? {
+        if self.is_any_unit_running().await? {
             return Ok(true);
         }
         for found in join_all(self.containers.iter().map(|name| Inspected::find(name))).await {
@@ -256,30 +271,23 @@ impl Programs {
     }
 
     async fn units_ended(&self) {
-        let units = Vec::from_iter(self.all_units().cloned());
-        while are_running(&units).await.unwrap_or(true) {
+        while self.is_any_unit_running().await.unwrap_or(true) {
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    async fn is_any_unit_running(&self) -> io::Result<bool> {
+        Unit::is_any_running(&Vec::from_iter(self.all_units().map(String::as_str))).await
     }
 }
 
 /// Stops a store. The holder starts it again, like any job that has stopped.
 pub(crate) async fn stop_for_now(target: &JobTarget) {
-    let mut programs = Programs::default();
-    programs.add(target, Freshness::New).await;
+    let (programs, _) = Programs::look_at_one(target, Freshness::New).await;
     programs.ask_to_stop().await;
     if timeout(FINISH_WITHIN, programs.ended()).await.is_err() {
         programs.kill().await;
     }
-}
-
-async fn are_running(units: &[String]) -> io::Result<bool> {
-    for name in units {
-        if Unit::of(name, Freshness::New).await?.is_running() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 async fn look_at_container(name: &str, freshness: Freshness, ids: &mut Vec<String>) -> io::Result<Found> {

@@ -1,11 +1,12 @@
 //! The guard's part with `start = "once"`. `stead_proto::features::jobs::starts` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use rustix::process::test_kill_process;
 use stead_proto::features::jobs::starts::{Run, Starts};
+use tokio::task::JoinSet;
 
 use super::control::run;
 use super::programs::Programs;
@@ -29,6 +30,9 @@ pub(super) struct StartOnce {
     inspected: BTreeMap<String, Inspected>,
     /// The containers that do not run, since when, and when to ask about them next.
     stopped: Option<(Vec<String>, Instant, Instant)>,
+    /// The containers that Docker is starting. One that depends on another need not wait for the rest.
+    starting: BTreeSet<String>,
+    starts: JoinSet<String>,
 }
 
 impl StartOnce {
@@ -37,8 +41,8 @@ impl StartOnce {
             self.start_units(programs).await;
             self.units_seen_at = Some(Instant::now());
         }
-        let stopped =
-            Vec::from_iter(programs.containers().iter().filter(|name| !self.is_alive(name)).cloned());
+        let is_stopped = |name: &&String| !self.is_alive(name) && !self.starting.contains(*name);
+        let stopped = Vec::from_iter(programs.containers().iter().filter(is_stopped).cloned());
         let same = self.stopped.take().filter(|(before, ..)| *before == stopped);
         let (_, since, mut due) = same.unwrap_or((Vec::new(), Instant::now(), Instant::now()));
         if Instant::now() >= due {
@@ -46,6 +50,18 @@ impl StartOnce {
             due = Instant::now() + (since.elapsed() / LOOKS_PER_WAIT).min(PAUSE_MAX);
         }
         self.stopped = Some((stopped, since, due));
+    }
+
+    /// Ends when Docker has answered a start. The next step then asks about the containers at once.
+    pub(super) async fn one_has_started(&mut self) {
+        let Some(Ok(name)) = self.starts.join_next().await else { return std::future::pending().await };
+        self.starting.remove(&name);
+    }
+
+    /// The guard's marker must stay while a container may still start.
+    pub(super) async fn finish_starts(&mut self) {
+        while self.starts.join_next().await.is_some() {}
+        self.starting.clear();
     }
 
     /// systemd restarts a unit by itself. One that it has given up is tried again, unless that may be somebody's doing.
@@ -81,9 +97,10 @@ impl StartOnce {
         let is_awaited = |name: &String| {
             self.inspected.get(name).is_some_and(|it| waiting.iter().any(|one| one.waits_for(it)))
         };
-        let asked = Vec::from_iter(
-            programs.containers().iter().filter(|name| names.contains(name) || is_awaited(name)),
-        );
+        // Docker would answer about a container only after its start.
+        let is_asked =
+            |name: &&String| names.contains(name) || (is_awaited(name) && !self.starting.contains(*name));
+        let asked = Vec::from_iter(programs.containers().iter().filter(is_asked));
         self.inspected.retain(|name, _| programs.containers().contains(name) && !asked.contains(&name));
         for (name, answer) in asked.iter().zip(join_all(asked.iter().map(|name| Inspected::of(name))).await) {
             self.inspected.extend(answer.map(|inspected| ((*name).clone(), inspected)));
@@ -101,10 +118,20 @@ impl StartOnce {
                 run,
                 has_dependencies,
             ) {
-                wanted.push(name);
+                let is_awaited = self.inspected.values().any(|other| other.waits_for(container));
+                wanted.push((!is_awaited, name.clone()));
             }
         }
-        join_all(wanted.into_iter().map(|name| docker::start(name))).await;
+        // Docker connects one container after the other to its networks.
+        wanted.sort();
+        for (_, name) in wanted {
+            self.starting.insert(name.clone());
+            self.starts.spawn(async move {
+                // Its health check tells of one that does not start.
+                let _ = docker::start(&name).await;
+                name
+            });
+        }
     }
 
     fn is_alive(&self, container: &str) -> bool {

@@ -103,6 +103,12 @@ impl Sending {
         Self { handover, since: now, changed_at: now, heard_at: now, sufficient: None }
     }
 
+    /// For a holder that has watched the data while its jobs stopped. The quiet time then counts from the last change, or from the
+    /// closing of the gate.
+    pub fn set_last_change(&mut self, at: Instant) {
+        self.changed_at = at.max(self.handover.begun);
+    }
+
     /// Returns the result once the successor has all that it can get.
     pub fn take(&mut self, round: Round<'_>) -> Option<Result<(), Obstacle>> {
         let Round { looked_at: now, has_changed, own, of_successor } = round;
@@ -128,6 +134,20 @@ impl Sending {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_in_which_the_jobs_stopped_counts_as_quiet_unless_something_has_changed() {
+        let (at, own) = (|ms| Instant::ZERO.after(Span::from_ms(ms)), Version::default());
+        for (closed_ms, changed_ms, has_changed, is_sent) in
+            [(500, 0, false, true), (500, 0, true, false), (500, 700, false, false), (700, 0, false, false)]
+        {
+            let mut sending = Sending::new(Handover { to: NodeId(2), begun: at(closed_ms) }, at(1_000));
+            sending.set_last_change(at(changed_ms));
+            let round =
+                Round { looked_at: at(1_000), has_changed, own: Some(&own), of_successor: Some(Some(&own)) };
+            assert_eq!(sending.take(round).is_some(), is_sent, "{closed_ms} {changed_ms} {has_changed}");
+        }
+    }
 
     /// The time of the round that ends the sending, and the result. Each has its time, the own sequence, and that of the successor.
     fn end_of(rounds: &[(u64, u64, Option<u64>)]) -> Option<(u64, Result<(), Obstacle>)> {

@@ -94,6 +94,8 @@ struct Mirroring<'a> {
     role: Role,
     role_since: Instant,
     sending: Option<Sending>,
+    /// When a look at the original has last found a change.
+    changed_at: stead_proto::time::Instant,
     following: Following,
     /// Until when a new holder tries to catch up.
     catch_up_until: Instant,
@@ -178,6 +180,7 @@ impl<'a> Mirroring<'a> {
             role: Role::Standby,
             role_since: now,
             sending: None,
+            changed_at: clock::now(),
             following: Following::default(),
             catch_up_until: now,
             rest_until: now,
@@ -229,6 +232,7 @@ impl<'a> Mirroring<'a> {
         }
         if self.job.renew(&mut self.sending) {
             self.copy.scanner.iter_mut().for_each(Scanner::walk_soon);
+            self.sending.iter_mut().for_each(|sending| sending.set_last_change(self.changed_at));
         }
         self.are_jobs_running =
             role == Role::Starting && self.runtime.block_on(self.writers.are_running()).unwrap_or(false);
@@ -314,11 +318,15 @@ impl<'a> Mirroring<'a> {
         if is_new || self.sending.is_some() {
             self.job.hurry_peers();
         }
+        let has_changed = is_new || !is_captured;
+        if has_changed {
+            self.changed_at = looked_at;
+        }
         let Some(sending) = &mut self.sending else { return Ok(()) };
         let of_successor = self.peers.states.get(&sending.handover.to);
         let round = Round {
             looked_at,
-            has_changed: is_new || !is_captured,
+            has_changed,
             own: self.copy.record.version.as_ref(),
             of_successor: of_successor.map(|state| state.version.as_ref().filter(|_| state.age_ms.is_some())),
         };
