@@ -193,6 +193,17 @@ fn a_planned_move_causes_no_notification_and_holds_back_no_later_one() {
 }
 
 #[test]
+fn a_loss_of_the_holder_soon_after_a_planned_move_has_its_outage() {
+    let (mut world, holder) = with_recipient();
+    let to = (1..=3).map(NodeId).find(|id| *id != holder && Some(*id) != world.leader).unwrap();
+    world.order(Act::Move { endpoint: crate::world::www(), to });
+    world.run_ms(20_000);
+    world.crash(to);
+    world.run_ms(20_000);
+    assert_eq!(count_texts(&world, "It was down for"), 1, "{}", transcript(&world));
+}
+
+#[test]
 fn every_outage_is_sent_however_soon_after_the_last() {
     let (mut world, _) = with_recipient();
     for outages in 1..=3 {

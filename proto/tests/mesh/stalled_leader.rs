@@ -18,7 +18,8 @@ use crate::world::{Falsify, World, key, settled, www};
 
 /// Informs `nodes` of an order that is pending at the leader.
 pub(crate) fn give_order(world: &mut World, nodes: &[NodeId]) {
-    let order = Order { serial: world.now.as_ns(), act: Act::Drain { node: NodeId(1), drained: true } };
+    let order =
+        Order { serial: world.now.as_ns() / 1_000, act: Act::Drain { node: NodeId(1), drained: true } };
     let signed = key(99).sign(world.cluster, &order).unwrap();
     assert_eq!(world.state_at(world.log.len()).check_order(&signed), Ok(()));
     for node in nodes {
@@ -209,7 +210,7 @@ fn a_leader_that_commits_in_time_stays() {
 fn invalid_orders_do_not_depose_the_leader() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
-    let serial = world.now.as_ns();
+    let serial = world.now.as_ns() / 1_000;
     let no_such_node = Order { serial, act: Act::Drain { node: NodeId(77), drained: true } };
     let fine = Order { serial, act: Act::Drain { node: NodeId(1), drained: true } };
     let replayed = Order { serial: 0, ..fine.clone() };

@@ -37,7 +37,8 @@ impl World {
 
     /// Commits a command of the operator.
     pub fn order(&mut self, act: Act) {
-        let order = Order { serial: self.now.as_ns(), act };
+        // The log takes the time of an order from its serial number, in microseconds.
+        let order = Order { serial: self.now.as_ns() / 1_000, act };
         self.commit(&Command::Order(operator().sign(self.cluster, &order).unwrap()));
     }
 

@@ -344,7 +344,7 @@ impl Recipient {
 fn unheard_outages(downtime: &Downtime, heard: Heard, orders: &Orders<'_>, now: Now) -> Vec<Outage> {
     let is_news = |outage: &&Outage| {
         let is_planned =
-            orders.explain_time(outage.began_unix_ms(now.at, now.unix_ms), outage.lasted.as_ms());
+            orders.explain_outage(outage.began_unix_ms(now.at, now.unix_ms), outage.lasted.as_ms());
         // A short one that no incident has brought up is not blamed on a later one.
         let is_forgotten = outage.lasted < story::OUTAGE_MIN && now.at.since(outage.last) > NEWS_FOR;
         heard.is_down || !(is_planned || is_forgotten)

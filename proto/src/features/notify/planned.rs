@@ -12,6 +12,8 @@ use core::ops::RangeInclusive;
 const PLANNED_MS_MAX: u64 = 60_000;
 /// The log may record a drain's move a moment after its first effect.
 const EARLY_MS_MAX: u64 = 5_000;
+/// From a server's last report until the log has its loss.
+const LOSS_RECORDED_MS_MAX: u64 = 5_000;
 
 /// The times at which operators have given orders.
 pub(super) struct Orders<'a> {
@@ -34,8 +36,18 @@ impl Orders<'_> {
         may_follow && self.explain_time(opened, lasted_ms)
     }
 
-    /// The same for an outage.
-    pub(super) fn explain_time(&self, began_unix_ms: u64, lasted_ms: u64) -> bool {
+    /// The same for an outage. The loss of a server is recorded a moment after it has begun one.
+    pub(super) fn explain_outage(&self, began_unix_ms: u64, lasted_ms: u64) -> bool {
+        let meanwhile =
+            began_unix_ms..began_unix_ms.saturating_add(lasted_ms).saturating_add(LOSS_RECORDED_MS_MAX);
+        let is_cause = |incident: &Incident| {
+            matches!(incident.matter, IncidentKind::NodeLost(_))
+                && meanwhile.contains(&incident.opened_unix_ms)
+        };
+        self.explain_time(began_unix_ms, lasted_ms) && !self.state.incidents.iter().any(is_cause)
+    }
+
+    fn explain_time(&self, began_unix_ms: u64, lasted_ms: u64) -> bool {
         let is_after = |ordered: u64| {
             (ordered.saturating_sub(EARLY_MS_MAX)..ordered.saturating_add(PLANNED_MS_MAX))
                 .contains(&began_unix_ms)
