@@ -55,10 +55,13 @@ pub(super) async fn site_to_keep(
     {
         return Err(refused(&format!("the old {} still answers. Switch it off", standby.name)));
     }
-    let question = format!(
+    let mut question = format!(
         "The old {} will be removed for good, and the new one gets the site from {}. Visitors wait during the drill.",
         standby.name, first.name
     );
+    if old.is_some_and(|old| state.is_isolated(old.id)) {
+        question += " The old one is isolated. The new one is trusted at once, without a probation, so it must be freshly installed.";
+    }
     confirm(&question, args.yes).await?;
     if file != loaded {
         file::replace(&args.site, file.text.as_bytes())

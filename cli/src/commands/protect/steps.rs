@@ -192,7 +192,7 @@ impl Steps<'_> {
     async fn has_grown(&self, session: &Session) -> Result<bool, Failure> {
         let answers = session.ask().await;
         let state = settled_state(&Agreement::of(&answers))?;
-        Ok(has_more(self.site(), &state.site) || self.is_standby_drained(state))
+        Ok(has_more(self.site(), &state.site) || self.standing_of_standby(state) == Some(Standing::Drained))
     }
 
     /// The steps of the first run, without its interim versions: the rest of the site stays as it is. It cannot move meanwhile.
@@ -425,7 +425,12 @@ impl Steps<'_> {
 
     async fn drain(&self, session: &Session, is_wanted: bool) -> Result<(), Failure> {
         let (answers, name) = (session.ask().await, &self.standby.name);
-        let is_drained = Agreement::of(&answers).state().is_some_and(|state| self.is_standby_drained(state));
+        let standing = Agreement::of(&answers).state().and_then(|state| self.standing_of_standby(state));
+        // The successor of an isolated server. It would get no database, and the site would have no standby, for a day.
+        if matches!(standing, Some(Standing::Probation { .. })) && self.goal == Goal::Replace {
+            self.runner.expect_success("undrain", drain::undrain(session, name)).await?;
+        }
+        let is_drained = standing == Some(Standing::Drained);
         if is_wanted && !is_drained {
             self.runner.expect_success("drain", drain::drain(session, &DrainArgs::of(name.clone()))).await?;
         } else if is_drained && !is_wanted {
@@ -434,10 +439,8 @@ impl Steps<'_> {
         Ok(())
     }
 
-    fn is_standby_drained(&self, state: &State) -> bool {
-        state
-            .member_named(self.standby.name.as_str())
-            .is_some_and(|member| member.standing == Standing::Drained)
+    fn standing_of_standby(&self, state: &State) -> Option<Standing> {
+        state.member_named(self.standby.name.as_str()).map(|member| member.standing)
     }
 
     async fn apply(&self, session: &Session, stage: Stage, reached: Stage) -> Result<(), Failure> {
