@@ -347,6 +347,7 @@ fn plan_for(survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Pla
 fn plan_without(left_out: &[String], survey: &Survey, standby: Option<&Survey>, caches: &[String]) -> Plan {
     let mut plan = draft_plan(survey, standby, caches, None);
     left_out.iter().for_each(|path| plan.leave_out(path));
+    plan.warn_of_http3();
     plan.finish();
     following::add(&mut plan, survey);
     plan.obstacles.extend(survey.panel.iter().map(|path| {

@@ -180,6 +180,17 @@ impl Plan {
         }
     }
 
+    /// A former holder cannot end a browser's QUIC connection, because only the web server has its keys.
+    pub(super) fn warn_of_http3(&mut self) {
+        if self.open.contains("443/udp") {
+            self.notes.push(
+                "The site offers HTTP/3. After a move, Firefox can wait for two minutes on a connection that it had open. To make that \
+                 rare, end idle connections early, as with nginx's `keepalive_timeout 5s`. Or turn HTTP/3 off."
+                    .into(),
+            );
+        }
+    }
+
     /// Adds those that a unit names. `user` stands beside them in the plan.
     pub(super) fn add_paths_of(&mut self, survey: &Survey, unit: &str, user: &str) {
         for (_, path) in survey.uses.iter().filter(|(by, _)| by == unit) {

@@ -407,6 +407,8 @@ fn the_plan_names_each_udp_port_of_a_job_once() {
         Vec::from_iter(notes.iter().filter_map(|note| note.strip_prefix("UDP port ")?.get(..4))),
         ["7777"]
     );
+    let with_quic = plan_for(&survey("listener|udp|0.0.0.0|443|nginx.service"), None, &[]).notes;
+    assert_eq!([notes, with_quic].map(|notes| notes.concat().contains("HTTP/3")), [false, true]);
 }
 
 #[test]
