@@ -35,6 +35,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const FILE_BYTES_MAX: u64 = 256 << 10;
 /// A directory with so many directories in it counts as one with files.
 const EMPTY_DIRECTORIES_MAX: usize = 1_000;
+/// The package of nginx writes it on each new standby, also if the operator has deleted his own.
+const DEFAULT_PAGE: &str = "var/www/html/index.nginx-debian.html";
 /// The second is for units with `DynamicUser=yes`.
 const STATE_DIRECTORIES: [&str; 2] = ["/var/lib", "/var/lib/private"];
 /// It names the users whose units run without a login.
@@ -239,7 +241,7 @@ fn has_files(directory: &Path) -> bool {
         let Some(directory) = unread.pop() else { return false };
         for path in entries(&directory).take(EMPTY_DIRECTORIES_MAX) {
             match path.symlink_metadata() {
-                Ok(found) if found.is_file() => return true,
+                Ok(found) if found.is_file() && !path.ends_with(DEFAULT_PAGE) => return true,
                 Ok(found) if found.is_dir() => unread.push(path),
                 Ok(_) | Err(_) => {}
             }
@@ -256,6 +258,17 @@ mod tests {
     use stead_test_attribute::needs;
 
     use super::*;
+
+    #[test]
+    fn the_default_page_of_nginx_alone_is_nothing_to_lose() {
+        let root = tempfile::tempdir().unwrap();
+        let (page, html) = (root.path().join(DEFAULT_PAGE), root.path().join("var/www/html"));
+        std::fs::create_dir_all(&html).unwrap();
+        std::fs::write(page, "Welcome").unwrap();
+        assert!(!has_files(&html));
+        std::fs::write(html.join("index.html"), "Shop").unwrap();
+        assert!(has_files(&html));
+    }
 
     #[test]
     fn what_has_come_beside_the_site_is_found() {
