@@ -26,6 +26,10 @@ const PLUG_IN: &str = r#"
     ip -n "$NAME" route add default via "10.90.$N.1"
     ip -n "$NAME" -6 route add default via "fd90:$N::1""#;
 
+/// The host's kernel keeps the control groups of a machine that has lost power, and a frozen one would stay so.
+const FORGET_GROUPS: &str =
+    r#"[ ! -d "/sys/fs/cgroup/$GROUP" ] || find "/sys/fs/cgroup/$GROUP" -depth -type d -exec rmdir {} +"#;
+
 /// The capabilities that would change the host's clock, kernel or devices are dropped.
 const START: &str = r#"
     mkdir -p "/sys/fs/cgroup/$GROUP"
@@ -77,6 +81,7 @@ impl Machine {
 
     /// Switches it on, and waits until its services have started.
     pub(crate) fn boot(&mut self) -> anyhow::Result<()> {
+        until("its last process has ended", BOOT_SECONDS_MAX, || output_of(&mut self.script(FORGET_GROUPS)))?;
         output_of(&mut self.script(PLUG_IN))?;
         let console = self.root.with_extension("console");
         let log = File::create(&console)?;

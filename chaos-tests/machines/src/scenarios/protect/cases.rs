@@ -234,8 +234,7 @@ impl Case {
             )?;
         }
         self.site.install_on(laptop, &server, name)?;
-        // The default page of nginx is no part of the site either.
-        server.run(&format!("{MOVE_REPOSITORY}; rm -rf /var/www/html"))?;
+        remove_what_is_not_the_site(&server)?;
         Ok(server)
     }
 
@@ -267,4 +266,9 @@ impl Case {
         }
         Ok(())
     }
+}
+
+/// A holder must have nothing that the site does not cover: here the machine's repository, and the default page of nginx.
+pub(super) fn remove_what_is_not_the_site(server: &Shell) -> anyhow::Result<()> {
+    server.run(&format!("{MOVE_REPOSITORY}; rm -rf /var/www/html")).map(drop)
 }

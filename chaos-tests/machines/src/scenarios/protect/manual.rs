@@ -1,6 +1,6 @@
 //! Types the first pages of the manual word for word: the Quickstart, and what to do when something is wrong.
 
-use super::cases::Case;
+use super::cases::{self, Case};
 use super::{DNS_SERVICE, HOLDER, Scene};
 use crate::guide::only_block;
 use crate::picture;
@@ -19,6 +19,7 @@ const DEGRADED: i32 = 3;
 pub(crate) fn play(world: &mut World, case: &'static Case, settings: &str) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, case)?;
     let protected = scene.follow_quickstart(settings)?;
+    cases::remove_what_is_not_the_site(&world.machine("web2")?.shell()?)?;
     scene.go_back_a_release(settings)?;
     scene.lose_power_and_return(world, &protected)?;
     scene.replace_after_break_in(world)
@@ -60,6 +61,10 @@ impl Scene {
         world.machine("web1")?.lose_power()?;
         ensure!(self.visitor.wait_until_served()? == "web2");
         let request = self.laptop.wait_for("grep -q '^POST ' requests; cat requests")?;
+        ensure!(
+            request.contains("It was down for") || request.contains("the site is down now"),
+            "the notification does not tell of the outage: {request}"
+        );
         world.keep_file("protect.svg", &picture::draw(protected, &request)?)?;
         for line in only_block(WRONG, "First, look")? {
             let screen = self.laptop.try_to_enter(&line)?;
@@ -91,6 +96,8 @@ impl Scene {
         let [forget_key, replace] = lines.as_slice() else { bail!("the page has other commands: {lines:?}") };
         laptop.enter(forget_key)?;
         let web1 = self.case.add_standby(world, laptop, "web1")?;
+        // It is the site's home, so it is looked at too.
+        web1.run(&format!("{}; apt-get update", cases::MOVE_REPOSITORY))?;
         laptop.enter(replace)?;
         println!("web2 loses power");
         world.machine("web2")?.lose_power()?;

@@ -24,7 +24,7 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, &cases::SHOP_BEHIND_NGINX)?;
     scene.protect()?;
     // Each server is the holder in turn.
-    world.machine("web2")?.shell()?.run(&format!("{}; rm -r /var/www/html", cases::MOVE_REPOSITORY))?;
+    cases::remove_what_is_not_the_site(&world.machine("web2")?.shell()?)?;
     scene.visitor = Visitor::with_habit(&scene.laptop, scene.case.site, Habit::Impatient);
     scene.laptop.edit_site("home = \"web1\"", "")?;
     scene.laptop.enter("stead apply site.toml --yes")?;

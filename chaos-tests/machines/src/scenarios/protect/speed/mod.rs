@@ -52,7 +52,7 @@ pub(crate) fn play(world: &mut World, Speed(case, script): &Speed) -> anyhow::Re
     drop(scene.visitor);
     let laptop = &scene.laptop;
     // Each server is the holder in turn.
-    world.machine("web2")?.shell()?.run(&format!("{}; rm -rf /var/www/html", cases::MOVE_REPOSITORY))?;
+    cases::remove_what_is_not_the_site(&world.machine("web2")?.shell()?)?;
     laptop.edit_site("home = \"web1\"", "")?;
     laptop.enter("stead apply site.toml --yes")?;
     let mut run =
