@@ -4,7 +4,9 @@
 # The caller lists all parts in `parts`, and defines `run_part NAME`. A row of the record has the commit, the part, `passed` or `failed`,
 # the seconds that it took, and when it ended. A `+` after the commit means that the tree had other changes: such a row proves nothing.
 
-readonly record=${CARGO_TARGET_DIR:-target}/gate.csv
+# It is committed, so that another checkout can go on. A commit of records alone changes nothing that was tested.
+readonly record=chaos-tests/gate.csv
+readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv")
 
 # The commit of the release that the changelog names last.
 last_release() {
@@ -17,8 +19,8 @@ last_release() {
 
 tested_commit() {
     local commit changes
-    commit=$(git rev-parse HEAD) || return
-    changes=$(git status --porcelain) || return
+    commit=$(git rev-list -1 HEAD -- "${all_but_records[@]}") || return
+    changes=$(git status --porcelain -- "${all_but_records[@]}") || return
     echo "$commit${changes:++}"
 }
 
@@ -106,7 +108,7 @@ run_pending_parts() {
             lacking+=("$part")
         fi
     done
-    printf '\nThe record is in %s.\n' "$record"
+    printf '\nThe record is in %s. Commit it.\n' "$record"
     if [ "${#lacking[@]}" -eq 0 ]; then
         echo "All parts have passed on $(tested_commit)."
     else

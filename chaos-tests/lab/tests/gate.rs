@@ -74,15 +74,18 @@ fn the_gate_goes_on_after_a_failed_part_and_later_repeats_only_that() {
 
     let row =
         format!("^{},([a-z-]+),([a-z]+),[0-9]+,[0-9-]+T[0-9:]+Z$", repository.shell("git rev-parse HEAD"));
-    let results = repository.shell(&format!(r"sed -nE 's/{row}/\1 \2/p' target/gate.csv"));
+    let results = repository.shell(&format!(r"sed -nE 's/{row}/\1 \2/p' chaos-tests/gate.csv"));
     assert_eq!(results, "one passed\ntwo-a failed\ntwo-b passed\ntwo-a passed");
 }
 
 #[needs("git")]
 #[test]
-fn a_pass_counts_only_for_its_commit() {
+fn a_pass_counts_only_for_its_commit_and_for_those_of_the_record() {
     let repository = Repository::new();
     repository.gate(&["one"]);
+    repository.commit();
+    assert_eq!(repository.gate(&["one"]), (0, String::new()));
+    repository.shell("touch new-file");
     repository.commit();
     assert_eq!(repository.gate(&["one"]), (0, "one".into()));
 }
