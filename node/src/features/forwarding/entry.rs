@@ -137,11 +137,12 @@ async fn offer(link: &Connection, socket: &TcpStream, header: &Header, slot: &Sl
     let (mut first, mut answer) = (peek(socket), [0]);
     stream.send.write_all(&[&header.encode(), first.as_deref().unwrap_or_default()].concat()).await?;
     {
-        let mut answered = pin!(stream.receive.read_exact(&mut answer));
+        let (mut answered, mut byte) = (pin!(stream.receive.read_exact(&mut answer)), [0]);
         tokio::select! {
             biased;
             read = &mut answered => read,
-            Ok(()) = socket.readable(), if first.is_none() => {
+            // A new socket counts as readable before anything has arrived.
+            Ok(_) = socket.peek(&mut byte), if first.is_none() => {
                 first = peek(socket);
                 stream.send.write_all(first.as_deref().unwrap_or_default()).await?;
                 answered.await
