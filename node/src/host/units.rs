@@ -17,8 +17,24 @@ const LINKS: &str = "/run/systemd/units";
 #[derive(Clone, Debug)]
 pub(crate) struct Unit(String);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// It can appear without a start.
+    File,
+    Transient,
+}
+
 impl Unit {
     pub(crate) async fn of(name: &str, freshness: Freshness) -> io::Result<Self> {
+        Self::look(name, freshness, Origin::File).await
+    }
+
+    /// For a service of `systemd-run`. systemd writes an error to its journal at each question about one that has ended.
+    pub(crate) async fn of_transient(name: &str, freshness: Freshness) -> io::Result<Self> {
+        Self::look(name, freshness, Origin::Transient).await
+    }
+
+    async fn look(name: &str, freshness: Freshness, origin: Origin) -> io::Result<Self> {
         static RECENT: Recent<(SystemTime, Option<PathBuf>), Unit> = Recent::new();
         let ask = async { show([name]).await.map(Self) };
         // Timers and sockets have no link.
@@ -28,7 +44,7 @@ impl Unit {
         let changed = Path::new(LINKS).metadata().and_then(|links| links.modified()).ok();
         let link = link_of(name);
         let stamp = changed.map(|changed| (changed, link.clone()));
-        RECENT.get(name, stamp, ask, |unit| unit.changes_with(link.as_deref())).await
+        RECENT.get(name, stamp, ask, |unit| unit.changes_with(link.as_deref(), origin)).await
     }
 
     /// Asks about all of them at once.
@@ -74,10 +90,10 @@ impl Unit {
     }
 
     /// Whether it stays in its state until that link changes.
-    fn changes_with(&self, link: Option<&Path>) -> bool {
+    fn changes_with(&self, link: Option<&Path>, origin: Origin) -> bool {
         match link {
             Some(_) => self.state() == "active" && self.invocation().map(Path::new) == link,
-            None => !self.is_running() && !self.is_missing(),
+            None => !self.is_running() && (origin == Origin::Transient || !self.is_missing()),
         }
     }
 
@@ -112,7 +128,14 @@ mod tests {
             ("not-found", "inactive", None, false),
         ] {
             let unit = Unit(format!("LoadState={load}\nActiveState={state}\nInvocationID=1f\n"));
-            assert_eq!(unit.changes_with(link.map(Path::new)), is_kept, "{unit:?} {link:?}");
+            assert_eq!(unit.changes_with(link.map(Path::new), Origin::File), is_kept, "{unit:?} {link:?}");
         }
+    }
+
+    #[test]
+    fn a_transient_service_stays_missing_until_its_link_appears() {
+        let unit = Unit("LoadState=not-found\nActiveState=inactive\n".into());
+        assert!(unit.changes_with(None, Origin::Transient));
+        assert!(!unit.changes_with(Some(Path::new("1f")), Origin::Transient));
     }
 }

@@ -193,7 +193,7 @@ fn mark_if_ready(place: &Place) -> io::Result<bool> {
 }
 
 pub(super) async fn is_running(place: &Place, freshness: Freshness) -> io::Result<bool> {
-    Ok(Unit::of(&unit(place), freshness).await?.is_running())
+    Ok(Unit::of_transient(&unit(place), freshness).await?.is_running())
 }
 
 pub(super) fn seems_to_run(place: &Place) -> bool {
