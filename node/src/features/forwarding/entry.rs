@@ -137,13 +137,12 @@ async fn offer(link: &Connection, socket: &TcpStream, header: &Header, slot: &Sl
     let (mut first, mut answer) = (peek(socket), [0]);
     stream.send.write_all(&[&header.encode(), first.as_deref().unwrap_or_default()].concat()).await?;
     {
-        let (mut answered, mut byte) = (pin!(stream.receive.read_exact(&mut answer)), [0]);
+        let mut answered = pin!(stream.receive.read_exact(&mut answer));
         tokio::select! {
             biased;
             read = &mut answered => read,
-            // A new socket counts as readable before anything has arrived.
-            Ok(_) = socket.peek(&mut byte), if first.is_none() => {
-                first = peek(socket);
+            Some(arrived) = peek_on_arrival(socket), if first.is_none() => {
+                first = Some(arrived);
                 stream.send.write_all(first.as_deref().unwrap_or_default()).await?;
                 answered.await
             }
@@ -165,4 +164,30 @@ fn peek(socket: &TcpStream) -> Option<Vec<u8>> {
     let mut buffer = [0; EARLY_BYTES_MAX];
     let (length, _) = recv(socket, &mut buffer, RecvFlags::PEEK).ok()?;
     Some(buffer.get(..length).filter(|first| is_replayable(first)).unwrap_or_default().into())
+}
+
+async fn peek_on_arrival(socket: &TcpStream) -> Option<Vec<u8>> {
+    // `readable` would not do: a new socket counts as readable before anything has arrived.
+    socket.peek(&mut [0]).await.ok()?;
+    peek(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use tokio::io::AsyncWriteExt as _;
+
+    #[tokio::test]
+    async fn a_request_that_arrives_after_its_connection_is_waited_for() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let mut visitor = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (socket, _) = listener.accept().await.unwrap();
+        let mut arrival = pin!(peek_on_arrival(&socket));
+        assert_eq!(arrival.as_mut().now_or_never(), None);
+
+        let request = b"GET / HTTP/1.1\r\nHost: example.org\r\n\r\n";
+        visitor.write_all(request).await.unwrap();
+        assert_eq!(arrival.await.unwrap(), request);
+    }
 }
