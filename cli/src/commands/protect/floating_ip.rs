@@ -70,15 +70,16 @@ pub(super) async fn choose(
     let FloatingIpArgs { floating_ip, provider, region, provider_api } = &args.floating;
     let [first, standby] = providers;
     let common = first.filter(|_| first == standby);
-    let (address, service) = match (*floating_ip, provider.as_deref().or(common).map(str::to_lowercase)) {
-        (Some(address), Some(service)) => (Some(address), service),
-        (None, Some(service)) => (offer(args, &service).await?, service),
+    let service = provider.as_deref().or(common).map(str::to_lowercase);
+    let address = match (*floating_ip, &service) {
+        (Some(address), Some(_)) => Some(address),
+        (None, Some(service)) => offer(args, service).await?,
         (Some(_), None) => {
             return Err(refusal("name the provider of the floating IP, such as --provider hetzner"));
         }
-        (None, None) => (None, String::new()),
+        (None, None) => None,
     };
-    let Some(address) = address else {
+    let Some((address, service)) = address.zip(service) else {
         if provider.is_some() || region.is_some() || provider_api.is_some() {
             return Err(refusal(NO_ADDRESS));
         }

@@ -149,6 +149,7 @@ impl Keeping {
                 .zip(installed.address())
                 .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
             is_primary = record.is_some();
+            // `block_in_place` wakes another thread, even if there is nothing to store.
             if keeper.confirmed() != self.confirmed.last {
                 block_in_place(|| self.confirmed.store(keeper.confirmed()));
             }
@@ -165,7 +166,9 @@ impl Keeping {
             } else if pause == LOOK_EVERY {
                 self.tidy(&mut installed, &state).await;
             }
-            let is_idle = before.replace(local).as_ref() == before.as_ref()
+            let is_unchanged = before.as_ref() == Some(&local);
+            before = Some(local);
+            let is_idle = is_unchanged
                 && matches!(seen.stage, Stage::Primary | Stage::Following)
                 && self.shared.peers.borrow().values().all(|peer| peer.seen.is_some());
             let may_rest = spec.is_direct && is_idle && pause == LOOK_EVERY;
