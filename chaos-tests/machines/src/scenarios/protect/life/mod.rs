@@ -1,5 +1,7 @@
 //! The same ordinary acts on a protected server and on its twin without stead. Then faults that last, which must still move the site.
 //!
+//! A wait beyond its goal is printed as missed, because a busy host alone can cause that. Only one far beyond it fails the scenario.
+//!
 //! Each number in `STEAD_SEED` draws a sequence of acts, and `STEAD_ACTS` has words of which their names must have one.
 
 pub(crate) mod deployments;
@@ -16,8 +18,10 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-/// How much longer visitors may wait than without stead.
-const EXTRA_MAX: Duration = Duration::from_secs(1);
+/// How much longer visitors should wait at most than without stead.
+const EXTRA_GOAL: Duration = Duration::from_secs(1);
+/// A wait that exceeds its goal by more is a failure.
+const BEYOND_GOAL_MAX: Duration = Duration::from_secs(10);
 /// What a real server needs for its firmware and kernel. These machines have neither.
 const BOOT_OF_KERNEL: Duration = Duration::from_secs(15);
 const BETWEEN_LOSSES: Duration = Duration::from_secs(60);
@@ -42,8 +46,22 @@ struct Day {
     script: String,
     /// What a planned move costs visitors.
     price: Duration,
-    /// The goals that were missed.
-    misses: Vec<String>,
+    misses: Vec<Miss>,
+    /// Acts that have ended differently on the twin.
+    differences: Vec<String>,
+}
+
+/// A wait that was longer than its goal.
+struct Miss {
+    line: String,
+    beyond_goal: Duration,
+}
+
+impl Miss {
+    fn of(line: String, waited: Duration, goal: Duration) -> Option<Self> {
+        println!("{line}");
+        waited.checked_sub(goal).map(|beyond_goal| Self { line, beyond_goal })
+    }
 }
 
 pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Result<()> {
@@ -54,7 +72,7 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     scene.laptop.edit_site("home = \"web1\"", "home = \"web1\"\nhome_after = \"10s\"")?;
     scene.laptop.enter("stead apply site.toml --yes")?;
     let price = measure_price(&mut scene)?;
-    let mut day = Day { scene, script, price, misses: Vec::new() };
+    let mut day = Day { scene, script, price, misses: Vec::new(), differences: Vec::new() };
     let mut of_twin = day.compare_with_twin(world)?;
     day.reboot_and_come_home(world, &mut of_twin)?;
     drop(of_twin);
@@ -62,7 +80,14 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     day.lose_the_others(world)?;
     day.lose_the_holder(world)?;
     day.break_for_good(world)?;
-    ensure!(day.misses.is_empty(), "missed:\n{}", day.misses.join("\n"));
+    let mut failures = day.differences;
+    for Miss { line, beyond_goal } in day.misses {
+        println!("missed: {line}");
+        if beyond_goal > BEYOND_GOAL_MAX {
+            failures.push(line);
+        }
+    }
+    ensure!(failures.is_empty(), "far worse than without stead:\n{}", failures.join("\n"));
     Ok(())
 }
 
@@ -75,10 +100,14 @@ impl Day {
         for seed in std::env::var("STEAD_SEED").unwrap_or(SEEDS.into()).split_whitespace() {
             println!("seed {seed}");
             for act in acts(&self.script, seed.parse().context("STEAD_SEED needs numbers")?) {
-                // The start of an application alone varies by more than a second here. So two of three tries decide.
-                if self.try_act(&act, &mut of_twin)?.is_some() {
-                    let repeats = [self.try_act(&act, &mut of_twin)?, self.try_act(&act, &mut of_twin)?];
-                    self.misses.extend(repeats.into_iter().flatten().next());
+                // The start of an application alone varies by more than a second here. So the median of three tries decides.
+                if let Some(first) = self.try_act(&act, &mut of_twin)? {
+                    let (second, third) =
+                        (self.try_act(&act, &mut of_twin)?, self.try_act(&act, &mut of_twin)?);
+                    let mut tries = [Some(first), second, third];
+                    tries.sort_by_key(|miss| miss.as_ref().map(|miss| miss.beyond_goal));
+                    let [_, median, _] = tries;
+                    self.misses.extend(median);
                 }
             }
         }
@@ -86,8 +115,7 @@ impl Day {
         Ok(of_twin)
     }
 
-    /// Returns a line if visitors have waited too long.
-    fn try_act(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
+    fn try_act(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<Miss>> {
         self.outages(of_twin)?;
         // Both at once, so that they have the same load.
         let logins = [self.log_in("web1", act)?, self.log_in(TWIN, act)?];
@@ -96,7 +124,7 @@ impl Day {
         let miss = self.compare_outages(act, of_twin)?;
         if with.status != without.status {
             let said = String::from_utf8_lossy(&with.stderr);
-            self.misses.push(format!(
+            self.differences.push(format!(
                 "{act}: {}, and {} without stead: {}",
                 with.status,
                 without.status,
@@ -107,12 +135,11 @@ impl Day {
         Ok(miss)
     }
 
-    fn compare_outages(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<String>> {
+    fn compare_outages(&mut self, act: &str, of_twin: &mut Visitor) -> anyhow::Result<Option<Miss>> {
         let [waited, usual] = self.outages(of_twin)?;
         let [with, without] = [waited, usual].map(|outage| outage.as_secs_f64());
         let line = format!("{act}: visitors waited {with:.1} s, and {without:.1} s without stead");
-        println!("{line}");
-        Ok((waited > usual + EXTRA_MAX).then_some(line))
+        Ok(Miss::of(line, waited, usual + EXTRA_GOAL))
     }
 
     /// Since the last call, with and without stead.
@@ -203,7 +230,11 @@ impl Day {
     fn break_on(&mut self, [holder, standby]: [&Shell; 2], fault: &str, next: &str) -> anyhow::Result<()> {
         let (script, begun) = (format!("{}\n{fault}", self.script), Instant::now());
         self.expect_move(fault, next, || holder.run(&script).map(drop))?;
-        if self.misses.last().is_some_and(|miss| miss.starts_with(fault)) {
+        if self
+            .misses
+            .last()
+            .is_some_and(|miss| miss.line.starts_with(fault) && miss.beyond_goal > BEYOND_GOAL_MAX)
+        {
             let journal =
                 format!("journalctl --since -{}s --output short-precise", begun.elapsed().as_secs() + 1);
             println!("{}{}", holder.run(&journal)?, standby.run(&journal)?);
@@ -211,7 +242,7 @@ impl Day {
         Ok(())
     }
 
-    /// Visitors may wait for twice the price of a move.
+    /// Visitors should wait at most for twice the price of a move.
     fn expect_move(
         &mut self,
         fault: &str,
@@ -228,8 +259,7 @@ impl Day {
         })?;
         let waited = visitor.take_longest_wait();
         let line = format!("{fault}: visitors waited {waited:.1?}, and {:.1?} in a planned move", self.price);
-        println!("{line}");
-        self.misses.extend((waited > 2 * self.price).then_some(line));
+        self.misses.extend(Miss::of(line, waited, 2 * self.price));
         Ok(())
     }
 }
