@@ -1,12 +1,16 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154 # `steps.sh` sets `scratch`, and the caller sets `parts`.
 # Runs the parts of `.ci/release`, and keeps the record of their results. Source `steps.sh` first.
 #
-# The caller lists all parts in `parts`, and defines `run_part NAME`. A row of the record has the commit, the part, `passed` or `failed`,
-# the seconds that it took, and when it ended. A `+` after the commit means that the tree had other changes: such a row proves nothing.
+# The caller lists all parts in `parts`, and defines `run_part NAME` and `mostly_waits NAME`. Parts that mostly wait run side by side.
+#
+# A row of the record has the commit, the part, `passed` or `failed`, the seconds that it took, and when it ended. A `+` after the
+# commit means that the tree had other changes: such a row proves nothing.
 
 # It is committed, so that another checkout can go on. A commit of records alone changes nothing that was tested.
 readonly record=chaos-tests/gate.csv
 readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv")
+readonly side_by_side_max=3
+readonly logs=${CARGO_TARGET_DIR:-target}/gate
 
 # The commit of the release that the changelog names last.
 last_release() {
@@ -39,7 +43,6 @@ has_passed() {
 named_parts() {
     local name
     if [ $# -eq 0 ]; then
-        # shellcheck disable=SC2154 # The caller sets it.
         printf '%s\n' "${parts[@]}"
     fi
     for name; do
@@ -64,45 +67,59 @@ choose_parts() {
     done
 }
 
-# Runs one part, with all of `minutes_max` for itself, and sets `result`.
+# Runs one part, with all of `minutes_max` for itself. What it prints is kept in `logs`.
 run_and_record() {
-    local part=$1 begun=$EPOCHSECONDS commit status took
+    local part=$1 log=$logs/$1.log begun=$EPOCHSECONDS commit status took result
     commit=$(tested_commit)
-    printf '\n==> %s\n' "$part"
+    printf '==> %s, into %s\n' "$part" "$log"
     # Within `if` or before `||`, bash would go on after a command of the part has failed.
     set +e
     (
         set -e
         SECONDS=0
         run_part "$part"
-    )
+    ) >"$log" 2>&1 </dev/null
     status=$?
     set -e
     took=$((EPOCHSECONDS - begun))
     result=passed
     if [ "$status" -ne 0 ]; then
         result=failed
+        echo "$part" >>"$scratch/failed"
+        tail -n 40 "$log"
     fi
     if [ "$(tested_commit)" != "$commit" ]; then
         commit=${commit%+}+
-    fi
-    mkdir -p "$(dirname "$record")"
-    if [ ! -f "$record" ]; then
-        echo commit,part,result,seconds,ended >"$record"
     fi
     echo "$commit,$part,$result,$took,$(date -u +%FT%TZ)" >>"$record"
     printf '<== %s %s: %s\n' "$part" "$result" "$(clock "$took")"
 }
 
+wait_for_room() {
+    while [ "$(jobs -pr | wc -l)" -ge "$side_by_side_max" ]; do
+        wait -n || true
+    done
+}
+
 # Runs all pending parts, also after one has failed. Then tells what this commit still lacks.
 run_pending_parts() {
-    local part failed=() lacking=()
+    local part failed lacking=()
+    mkdir -p "$logs" "$(dirname "$record")"
+    touch "$scratch/failed"
+    if [ ! -f "$record" ]; then
+        echo commit,part,result,seconds,ended >"$record"
+    fi
     for part in "${pending[@]}"; do
-        run_and_record "$part"
-        if [ "$result" = failed ]; then
-            failed+=("$part")
+        if mostly_waits "$part"; then
+            wait_for_room
+            run_and_record "$part" &
+        else
+            wait
+            run_and_record "$part"
         fi
     done
+    wait
+    mapfile -t failed <"$scratch/failed"
     for part in "${parts[@]}"; do
         if ! has_passed "$part"; then
             lacking+=("$part")

@@ -7,15 +7,20 @@ use std::process::{Command, Output};
 use stead_test_attribute::needs;
 use tempfile::TempDir;
 
-/// A part fails at its first command if `target` has a file with its name and `.fails`.
+/// A part fails at its first command if `target` has a file with its name and `.fails`. With `target/meet`, the parts `two-a` and
+/// `two-b` may run side by side, and each ends only once the other has begun.
 const TIER: &str = r#"
 set -euo pipefail
 minutes_max=1
 source .ci/steps.sh
 source .ci/gate.sh
 parts=(one two-a two-b)
+mostly_waits() { [[ $1 == two-* && -e target/meet ]]; }
 run_part() {
     echo "$1" >> target/ran
+    if mostly_waits "$1"; then
+        bounded sh -c 'until grep two-a target/ran && grep two-b target/ran; do sleep 0.05; done'
+    fi
     test ! -e "target/$1.fails"
     test ! -e "target/$1.edits" || echo edited >> .gitignore
 }
@@ -76,6 +81,16 @@ fn the_gate_goes_on_after_a_failed_part_and_later_repeats_only_that() {
         format!("^{},([a-z-]+),([a-z]+),[0-9]+,[0-9-]+T[0-9:]+Z$", repository.shell("git rev-parse HEAD"));
     let results = repository.shell(&format!(r"sed -nE 's/{row}/\1 \2/p' chaos-tests/gate.csv"));
     assert_eq!(results, "one passed\ntwo-a failed\ntwo-b passed\ntwo-a passed");
+}
+
+#[needs("git")]
+#[test]
+fn parts_that_mostly_wait_run_side_by_side_and_each_has_its_own_result() {
+    let repository = Repository::new();
+    repository.shell("touch target/meet target/two-b.fails");
+    assert_eq!(repository.gate(&[]).0, 1);
+    repository.shell("rm target/meet target/two-b.fails");
+    assert_eq!(repository.gate(&[]), (0, "two-b".into()));
 }
 
 #[needs("git")]

@@ -20,7 +20,6 @@ mod machine;
 mod picture;
 mod program;
 mod scenarios;
-mod share;
 mod sites;
 mod terminal;
 mod virtual_machine;
@@ -34,7 +33,6 @@ use enclosure::Enclosure;
 use image::{Debian, Images};
 use program::Program;
 use scenarios::{SCENARIOS, Scenario};
-use share::Share;
 use std::fs::{self, File};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -72,9 +70,9 @@ struct Options {
     /// Run this many scenarios at once. Each writes a log in target/machines
     #[arg(long, value_name = "N", default_value = "1", conflicts_with = "shell")]
     jobs: NonZeroUsize,
-    /// Run only this share of the scenarios, such as 2/6
-    #[arg(long, value_name = "K/N", default_value = "1/1")]
-    share: Share,
+    /// Only print each scenario with its release of Debian, such as readme-on-13
+    #[arg(long)]
+    list: bool,
     /// Only build the program and make the images
     #[arg(long)]
     prepare: bool,
@@ -108,7 +106,12 @@ fn run(options: &Options) -> anyhow::Result<()> {
         let releases = scenario.on.iter().filter(|debian| options.debian.is_none_or(|only| only == **debian));
         runs.extend(releases.map(|debian| (scenario, *debian)));
     }
-    let runs = options.share.of(runs);
+    if options.list {
+        for (scenario, debian) in runs {
+            println!("{}", name_of_run(scenario, debian));
+        }
+        return Ok(());
+    }
     let (first, debian) = *runs.first().context("none of these scenarios runs on that release of Debian")?;
     let program = Program::choose(options.program.as_deref(), &directory)?;
     match &options.enclosed_in {
@@ -118,6 +121,10 @@ fn run(options: &Options) -> anyhow::Result<()> {
         }
         None => run_all(&runs, &program, &directory, options),
     }
+}
+
+fn name_of_run(scenario: &Scenario, debian: Debian) -> String {
+    format!("{}-on-{}", scenario.name, debian.number())
 }
 
 fn scenario_names() -> PossibleValuesParser {
@@ -177,8 +184,7 @@ fn run_one(
     let mut arguments = vec![scenario.name.into(), "--debian".into(), debian.number().into()];
     arguments.extend(options.program.iter().flat_map(|path| ["--program".into(), path.into()]));
     arguments.extend(options.shell.then(|| "--shell".into()));
-    let log = (options.jobs.get() > 1)
-        .then(|| directory.join(format!("{}-on-{}.log", scenario.name, debian.number())));
+    let log = (options.jobs.get() > 1).then(|| directory.join(name_of_run(scenario, debian) + ".log"));
     match &log {
         Some(log) => println!("==> {title}, into {}", log.display()),
         None => println!("\n==> {title}"),
