@@ -292,6 +292,8 @@ impl Job {
 
     async fn load(&self, mut dump: Dump) -> Result<(), Error> {
         let (state, directory) = (self.context.state(), self.repository.directory.join(SCRATCH));
+        // An agent that has ended in the middle of a proof leaves it behind.
+        scratch::remove(&directory).await?;
         let mut server = scratch::start(&directory, &state.site, &self.spec.of, &self.spec.proof)?;
         while let Some(chunk) = dump.read().await? {
             server.write(&chunk).await?;
