@@ -139,6 +139,7 @@ impl Scene {
         act(web1, "check_that_the_uploads_are_whole")?;
 
         act(web2, "clean_up")?;
+        web1.run("rm -r /var/lib/stead/files/uploads/scripts")?;
         self.trust_again("web2")?;
         act(&self.web1, "check_that_the_uploads_are_whole")?;
         self.visitor.wait_until_served().map(drop)

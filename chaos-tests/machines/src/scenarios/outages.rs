@@ -137,7 +137,7 @@ pub(super) fn raise_alarms(world: &mut World) -> anyhow::Result<()> {
 
     println!("the application stops on both servers, behind a healthy web server");
     laptop.shell.run("ssh web2 systemctl stop shop; ssh web1 systemctl stop shop")?;
-    laptop.wait_for("{ stead status || true; } | grep 'web1 fails'")?;
+    laptop.wait_for("{ stead status --all || true; } | grep 'web1 fails'")?;
     let before = pings()?;
     wait_for_message("visitors of www get errors")?;
     ensure!(

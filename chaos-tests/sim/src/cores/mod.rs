@@ -71,7 +71,7 @@ pub fn play(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
     play_in(World::new(seed, step_log), seed, lasts)
 }
 
-/// Runs one seed in which a voter [lies](liar) in all that it sends.
+/// Runs one seed in which a voter lies in all that it sends.
 #[must_use]
 pub fn play_with_liar(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
     let (mut world, begun) = (World::new(seed, step_log), cpu_ms());

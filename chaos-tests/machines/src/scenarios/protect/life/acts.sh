@@ -48,7 +48,7 @@ act_archive_uploads() { tar --create --gzip --file /var/tmp/uploads.tar.gz --dir
 act_add_key() { new_key >> ~root/.ssh/authorized_keys; }
 act_add_and_remove_key() { new_key >> ~root/.ssh/authorized_keys; sleep 3; sed -i '$d' ~root/.ssh/authorized_keys; }
 act_add_user() {
-    id ann || useradd --create-home --base-dir /var/local --shell /bin/bash --groups sudo ann
+    id ann || useradd --create-home --shell /bin/bash --groups sudo ann
     new_key | runuser -u ann -- sh -ec 'mkdir -p -m 700 ~ann/.ssh; cat > ~ann/.ssh/authorized_keys'
 }
 act_change_password() { echo 'root:a long new password' | chpasswd; }
