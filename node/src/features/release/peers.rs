@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -195,12 +194,12 @@ async fn answer(scans: &Scans, store: &Store, peer: NodeId, question: Question) 
                     None => return Answer::Busy,
                 },
             };
-            scan.map(|scanned| Answer::Scanned { fingerprint: scanned.fingerprint, listing: scanned.blob })
+            scan.inspect(|scanned| scans.note_announced(peer, scanned))
+                .map(|scanned| Answer::Scanned { fingerprint: scanned.fingerprint, listing: scanned.blob })
                 .map_err(|error| error.to_string())
         }
         Question::Read(pieces) => {
-            let last = scans.last().and_then(Result::ok);
-            block_in_place(|| read(store, last.as_ref(), &pieces))
+            block_in_place(|| read(store, scans.announced_to(peer).as_deref(), &pieces))
                 .map(Answer::Data)
                 .ok_or_else(|| "it no longer has that".into())
         }
@@ -208,16 +207,16 @@ async fn answer(scans: &Scans, store: &Store, peer: NodeId, question: Question) 
     answered.unwrap_or_else(|why| Answer::Refused(bounded_text(&why)))
 }
 
-/// The listing of the last scan is a blob too.
-fn read(store: &Store, last: Option<&Arc<Scanned>>, pieces: &[Piece]) -> Option<Vec<u8>> {
+/// The listing of the scan that the peer was told of is a blob too.
+fn read(store: &Store, announced: Option<&Scanned>, pieces: &[Piece]) -> Option<Vec<u8>> {
     let bytes = pieces.iter().try_fold(0_u64, |sum, piece| sum.checked_add(piece.bytes));
     let bytes = bytes.filter(|bytes| *bytes <= CHUNK_BYTES && pieces.len() <= PIECES_MAX)?;
     let mut data = vec![0; bytes.try_into().ok()?];
     let mut rest = data.as_mut_slice();
     for piece in pieces {
         let part = rest.split_off_mut(..piece.bytes.try_into().ok()?)?;
-        match last.filter(|last| last.blob.digest == piece.of) {
-            Some(last) => last.encoded.get(piece.offset.try_into().ok()?..)?.read_exact(part).ok()?,
+        match announced.filter(|scanned| scanned.blob.digest == piece.of) {
+            Some(scanned) => scanned.encoded.get(piece.offset.try_into().ok()?..)?.read_exact(part).ok()?,
             None => File::open(store.path_of(&piece.of)).ok()?.read_exact_at(part, piece.offset).ok()?,
         }
     }
@@ -228,6 +227,7 @@ fn read(store: &Store, last: Option<&Arc<Scanned>>, pieces: &[Piece]) -> Option<
 mod tests {
     use super::*;
     use crate::features::release::store::blob_of;
+    use std::sync::Arc;
 
     /// A peer that answers from this store, and may change each answer.
     fn peer_with(store: &Store, tamper: fn(&mut Vec<u8>)) -> Peer {
@@ -273,6 +273,24 @@ mod tests {
                 .iter()
                 .all(|content| std::fs::read(target.path_of(&blob_of(content).digest)).unwrap() == *content)
         );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_announced_listing_can_be_read_after_the_next_scan() {
+        let (scans, store) = (Scans::default(), Store("/nowhere".into()));
+        let scan = |listing: &[u8]| {
+            let (blob, encoded) = (blob_of(listing), listing.into());
+            scans.note_end(
+                0,
+                Ok(Scanned { fingerprint: [0; 32], lack: None, incomplete: None, blob, encoded }),
+            );
+        };
+        scan(b"old");
+        answer(&scans, &store, NodeId(2), Question::Scan { is_fresh: false }).await;
+        scan(b"new");
+        let piece = Piece { of: blob_of(b"old").digest, offset: 0, bytes: 3 };
+        let read = answer(&scans, &store, NodeId(2), Question::Read(vec![piece])).await;
+        assert!(matches!(read, Answer::Data(data) if data == b"old"));
     }
 
     #[test]

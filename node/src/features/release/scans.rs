@@ -1,5 +1,6 @@
 //! Scans one after another, for all who need one.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,8 @@ pub(super) struct Scans {
     /// The last scan, and the count when it began.
     done: watch::Sender<Option<(u64, Scan)>>,
     of_peers: Unfinished<Scan>,
+    /// The scan that each peer was last told of. The next one may end before that peer has read the listing.
+    announced: watch::Sender<BTreeMap<NodeId, Arc<Scanned>>>,
 }
 
 impl Scanned {
@@ -77,6 +80,19 @@ impl Scans {
         self.done.borrow().clone().map(|(_, scan)| scan)
     }
 
+    pub(super) fn note_announced(&self, peer: NodeId, scanned: &Arc<Scanned>) {
+        self.announced.send_modify(|all| drop(all.insert(peer, Arc::clone(scanned))));
+    }
+
+    pub(super) fn announced_to(&self, peer: NodeId) -> Option<Arc<Scanned>> {
+        self.announced.borrow().get(&peer).cloned()
+    }
+
+    /// `count` is that of the requests when the scan began.
+    pub(super) fn note_end(&self, count: u64, scanned: Result<Scanned, Error>) {
+        self.done.send_replace(Some((count, scanned.map(Arc::new).map_err(Arc::new))));
+    }
+
     pub(super) async fn run(&self, context: &Context, store: &Store) {
         let (mut wanted, mut scanner, mut served) = (self.wanted.subscribe(), Scanner::default(), 0);
         while let Ok(count) = wanted.wait_for(|count| *count > served).await.map(|count| *count) {
@@ -89,7 +105,7 @@ impl Scans {
             let scanned;
             (scanner, scanned) =
                 in_background(work).await.unwrap_or_else(|error| (Scanner::default(), Err(error)));
-            self.done.send_replace(Some((count, scanned.map(Arc::new).map_err(Arc::new))));
+            self.note_end(count, scanned);
             served = count;
             sys::give_back_memory();
             // A peer may ask all the time.
