@@ -87,7 +87,7 @@ impl<'a> Scripts<'a> {
         let place = self.home.join(SET_ASIDE);
         fs::read_dir(&place).ok()?.next()?.ok()?;
         Some(format!(
-            "has taken new scripts out of {name}, because another server was under suspicion. Check them in {}, then delete that",
+            "has taken new scripts out of {name}, because another server was under suspicion. Check them in {}, then delete that directory",
             place.display()
         ))
     }

@@ -118,6 +118,9 @@ impl Mirroring<'_> {
         ];
         let has_files = |path: &Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
         let (path, what) = kinds.into_iter().find(|(path, _)| has_files(path))?;
-        Some(format!("{what}. Those files are in {}. Take what you need, then delete that", path.display()))
+        Some(format!(
+            "{what}. Those files are in {}. Take what you need, then delete that directory",
+            path.display()
+        ))
     }
 }
