@@ -60,12 +60,14 @@ pub(super) fn sync(world: &mut World) -> anyhow::Result<()> {
     println!("the holder's code changes without a sync: that is reported, and not copied");
     let clean = shop.web1.run(CHECKSUM)?;
     shop.web2.run("echo 'import os' > /srv/shop/backdoor.py")?;
-    print!(
-        "{}",
-        shop.laptop.wait_for(
-            "stead incidents --json | grep 'web1 has another release than web2: /srv/shop/backdoor.py'"
-        )?
-    );
+    // The incident waits for as long as a deployment may take.
+    for (command, words) in
+        [("status", ": /srv/shop/backdoor.py"), ("incidents --json", ". web2 has changed")]
+    {
+        let line =
+            format!("{{ stead {command} || true; }} | grep -F 'web1 has another release than web2{words}'");
+        print!("{}", shop.laptop.wait_for(&line)?);
+    }
     ensure!(
         shop.laptop.try_to_enter("stead status")?.exit_code == Some(3) && shop.web1.run(CHECKSUM)? == clean
     );
