@@ -150,8 +150,8 @@ impl Scene {
         let (laptop, web2) = (&self.laptop, &self.web2);
         until("web2 leads", PATIENCE_SECONDS, || {
             let leader = laptop.status("/leader")?;
-            if leader == "tiny" {
-                laptop.shell.run("ssh tiny systemctl restart stead")?;
+            if leader == "tiny" || leader == "web1" {
+                laptop.shell.run(&format!("ssh {leader} systemctl restart stead"))?;
             }
             ensure!(leader == "web2", "{leader} leads");
             Ok(())

@@ -82,6 +82,9 @@ pub(super) fn replace(world: &mut World, case: &'static Case) -> anyhow::Result<
     scene.lose_first_server(world)?;
     scene.laptop.shell.run("ssh-keygen -R web1")?;
     let web1 = case.add_standby(world, &scene.laptop, "web1")?;
+    // One is the holder, and the other is the site's home.
+    cases::remove_what_is_not_the_site(&world.machine("web2")?.shell()?)?;
+    web1.run(&format!("{}; apt-get update", cases::MOVE_REPOSITORY))?;
     scene.laptop.enter("stead protect root@web2 --standby root@web1 --replace")?;
     scene.visitor.wait_until_served()?;
     scene.visitor.report("while web1 was replaced");
