@@ -33,6 +33,9 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(120);
 
 const SITE: &str = "[service.web]\ncheck = { http = \"http://127.0.0.1:80/health\" }\n\n[endpoint.www]\n\
      address = \"10.83.0.100\"\nports = [80]\nservices = [\"web\"]\ndriver = \"vip\"\n";
+/// The lease that a holder chooses here, 60 ms, ends when the hypervisor pauses this machine for an upload's writes. This one
+/// outlasts such a pause, but not the restart of an agent.
+const STEADY_LEASE: &str = "lease = \"250ms\"\n";
 
 /// Runs commands on the operator's machine.
 #[derive(Debug)]
@@ -267,6 +270,7 @@ pub struct Upgraded {
 pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
+    fs::write(directory.join("site.toml"), format!("{SITE}{STEADY_LEASE}"))?;
     operator.deploys(&["--yes"])?;
     let before = hosts.on("a", "sha256sum < /usr/local/bin/stead")?;
     let (good, bad) = (directory.join("good"), directory.join("bad"));
