@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-/// The longest time for one script on a machine, in seconds.
-const SCRIPT_SECONDS_MAX: &str = "900";
+/// After this, a script on a machine counts as hung. Beside other scenarios on two cores, `stead protect` can take 20 minutes.
+pub(crate) const SCRIPT_SECONDS_MAX: u64 = 1_800;
 const BOOT_SECONDS_MAX: u64 = 120;
 
 /// A boot has a new network namespace, so the kernel forgets rules and BPF programs, as a real one does.
@@ -157,7 +157,7 @@ impl Shell {
     /// Like [`Shell::command`], for a program that is ended if it hangs.
     pub(crate) fn bounded(&self, program: &str) -> Command {
         let mut command = self.command("timeout");
-        command.args([SCRIPT_SECONDS_MAX, program]);
+        command.arg(SCRIPT_SECONDS_MAX.to_string()).arg(program);
         command
     }
 

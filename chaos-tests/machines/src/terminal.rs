@@ -1,9 +1,10 @@
 //! Types a command into a terminal, and answers its questions.
 
-use crate::machine::Shell;
-use anyhow::Context as _;
+use crate::machine::{SCRIPT_SECONDS_MAX, Shell};
+use anyhow::{Context as _, ensure};
 use std::io::{Read as _, Write as _, stdout};
 use std::process::Stdio;
+use std::time::Instant;
 
 /// How each question of stead ends.
 const QUESTION: &[u8] = b"[y/N] ";
@@ -28,6 +29,7 @@ pub(crate) struct Screen {
 /// Runs `line` in a new terminal, and shows its screen meanwhile.
 pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
     println!("$ {line}");
+    let begun = Instant::now();
     let mut script = shell.bounded("script");
     script.args(["--quiet", "--flush", "--return", "--command", line, "/dev/null"]);
     let mut terminal = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -47,5 +49,10 @@ pub(crate) fn enter(shell: &Shell, line: &str) -> anyhow::Result<Screen> {
             writeln!(keyboard)?;
         }
     }
-    Ok(Screen { text: String::from_utf8_lossy(&text).into_owned(), exit_code: terminal.wait()?.code() })
+    let exit_code = terminal.wait()?.code();
+    ensure!(
+        begun.elapsed().as_secs() < SCRIPT_SECONDS_MAX,
+        "`{line}` was ended after {SCRIPT_SECONDS_MAX} s"
+    );
+    Ok(Screen { text: String::from_utf8_lossy(&text).into_owned(), exit_code })
 }
