@@ -9,7 +9,7 @@
 # It is committed, so that another checkout can go on. A commit of records alone changes nothing that was tested.
 readonly record=chaos-tests/gate.csv
 readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv")
-readonly side_by_side_max=3
+readonly side_by_side_max=2
 readonly logs=${CARGO_TARGET_DIR:-target}/gate
 
 # The commit of the release that the changelog names last.
