@@ -11,6 +11,9 @@ use crate::base::program;
 /// A ruleset with tens of thousands of elements takes just over a second.
 const DEADLINE: Duration = Duration::from_secs(5);
 const MESSAGE_CHARS_MAX: usize = 200;
+/// For the operator. A timeout, as during a busy boot, says nothing about what the kernel can do.
+pub(crate) const TRIED_AGAIN: &str =
+    "nft does not answer in time, and the agent keeps trying: check the load of the server";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

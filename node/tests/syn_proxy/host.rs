@@ -1,6 +1,9 @@
 //! Hosts that lack something, or have rules of their own.
 
 use super::*;
+use rustix::mount::{UnmountFlags, unmount};
+use stead_node::flood::syn_limit::{limiter::SynLimit, rules::FallbackLevel};
+use stead_proto::guard::GuardPolicy;
 use stead_test_attribute::needs;
 
 #[needs(root, "ip", "nft")]
@@ -160,14 +163,15 @@ fn without_cookies_the_proxy_restores_service() {
     });
 }
 
-/// Puts a script in nft's place, in this test's mount namespace.
-fn replace_nft(script: &str) {
-    let nft =
-        ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"].into_iter().find(|path| fs::exists(path).unwrap());
+/// Puts a script in nft's place, in this test's mount namespace. Returns that place.
+fn replace_nft(script: &str) -> &'static str {
+    let places = ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"];
+    let nft = places.into_iter().find(|path| fs::exists(path).unwrap()).expect("nftables is installed");
     let directory = tempfile::tempdir().unwrap();
     let fake = directory.path().join("nft");
     write_program(&fake, format!("#!/bin/sh\n{script}\n").as_bytes()).unwrap();
-    mount_bind(&fake, nft.expect("nftables is installed")).unwrap();
+    mount_bind(&fake, nft).unwrap();
+    nft
 }
 
 #[needs(release_tier, root, "ip", "nft")]
@@ -207,5 +211,26 @@ fn a_hung_nft_does_not_hang_the_proxy() {
         println!("FIGURE a hanging nft cost {took:?}");
         assert!(took < Duration::from_secs(12), "{took:?}");
         assert_eq!(syn_proxy.state(), State::Lowered);
+    });
+}
+
+#[needs(root, "ip", "nft")]
+#[test]
+fn an_nft_that_is_too_slow_at_the_start_costs_neither_the_proxy_nor_the_limit() {
+    site(|bench| {
+        let place = replace_nft("exec sleep 60");
+        let (mut syn_proxy, mut warnings) = SynProxy::open("uplink");
+        let (mut syn_limit, _) =
+            SynLimit::open("uplink", bench.uplink.ifindex, GuardPolicy::default()).unwrap();
+        let lacks_proxy = |warning: &ProxyWarning| matches!(warning, ProxyWarning::NoProxy { .. });
+        let warning = warnings.iter().find(|warning| lacks_proxy(warning)).unwrap().to_string();
+        assert!(warning.contains("keeps trying"), "{warning}");
+        assert_eq!(syn_limit.level(), FallbackLevel::None);
+
+        unmount(place, UnmountFlags::DETACH).unwrap();
+        syn_proxy.repeat_timed_out_probe(&mut warnings);
+        syn_limit.verify().unwrap();
+        assert!(!warnings.iter().any(lacks_proxy), "{warnings:?}");
+        assert_eq!((syn_limit.level(), syn_limit.fallback_reasons()), (FallbackLevel::NetdevEgress, &[][..]));
     });
 }

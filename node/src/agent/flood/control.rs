@@ -22,7 +22,8 @@ use crate::log_events;
 /// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
     syn_limit: Option<SynLimit>,
-    fallback_reasons: Vec<String>,
+    /// Why there is no `syn_limit`.
+    open_errors: Vec<String>,
     policy: GuardPolicy,
     counters: Counters,
     renewed_at: Instant,
@@ -34,19 +35,19 @@ pub(crate) struct FloodControl {
 impl FloodControl {
     pub(crate) fn open(uplink: &str, ifindex: Option<u32>, state: &State) -> Self {
         let policy = state.site.guard.clone();
-        let (mut syn_limit, fallback_reasons) =
+        let (mut syn_limit, open_errors) =
             match ifindex.map(|ifindex| SynLimit::open(uplink, ifindex, policy.clone())) {
-                Some(Ok((syn_limit, fallback_reasons))) => (Some(syn_limit), fallback_reasons),
+                Some(Ok((syn_limit, _))) => (Some(syn_limit), Vec::new()),
                 Some(Err(error)) => (None, vec![error.to_string()]),
                 None => (None, vec![format!("the uplink {uplink} does not exist")]),
             };
-        for reason in &fallback_reasons {
+        for reason in syn_limit.as_ref().map_or(&open_errors[..], SynLimit::fallback_reasons) {
             tracing::warn!("SYN limit: {reason}");
         }
         let counters = syn_limit.as_mut().and_then(|syn_limit| syn_limit.counters().ok()).unwrap_or_default();
         Self {
             syn_limit,
-            fallback_reasons,
+            open_errors,
             policy,
             counters,
             renewed_at: Instant::ZERO,
@@ -173,9 +174,10 @@ impl FloodControl {
 
     pub(crate) fn levels(&self) -> Vec<FallbackSeen> {
         let level = self.syn_limit.as_ref().map_or(FallbackLevel::None, SynLimit::level);
-        // The level is chosen once, when the agent starts.
-        let restart = (level == FallbackLevel::None).then(|| "then restart the agent".into());
-        let remedy = Vec::from_iter(self.fallback_reasons.iter().cloned().chain(restart)).join("; ");
+        let reasons = self.syn_limit.as_ref().map_or(&self.open_errors[..], SynLimit::fallback_reasons);
+        let is_pending = self.syn_limit.as_ref().is_some_and(SynLimit::is_pending);
+        let restart = (level == FallbackLevel::None && !is_pending).then(|| "then restart the agent".into());
+        let remedy = Vec::from_iter(reasons.iter().cloned().chain(restart)).join("; ");
         let limit = FallbackSeen {
             part: "SYN limit".into(),
             rung: level.to_string(),

@@ -107,6 +107,7 @@ impl SynProxyThread {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
+            self.proxy.repeat_timed_out_probe(&mut self.warnings);
             let moved = self.apply();
             let tended = self.proxy.maintain().map(drop);
             self.log_result(moved.and(tended));

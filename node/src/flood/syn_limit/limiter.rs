@@ -68,6 +68,10 @@ pub struct SynLimit {
     policy: GuardPolicy,
     /// The best fallback level to try.
     best: FallbackLevel,
+    /// Why each better fallback level is unavailable.
+    fallback_reasons: Vec<String>,
+    /// Whether nft was too slow for the last installation, so that the level is still to be chosen.
+    has_timed_out: bool,
     /// The lock on this uplink's table; `None` while another agent holds it.
     lock: Option<InstanceLock>,
     rtnl: Option<Rtnl>,
@@ -84,7 +88,7 @@ impl SynLimit {
     /// Installs the limit, or adopts an existing one with its counts, throttle and quarantine. Does not start
     /// the dead-man timer. Also returns why each better fallback level is unavailable.
     ///
-    /// While another agent manages the limit, the level is `None` until [`Self::verify`] takes over.
+    /// While another agent manages the limit, or nft does not answer in time, the level is `None` until [`Self::verify`] installs it.
     ///
     /// # Errors
     /// [`SynLimitError`] if the policy or the name is invalid. Missing kernel features only lower the level.
@@ -120,6 +124,8 @@ impl SynLimit {
             ifindex,
             policy,
             best,
+            fallback_reasons: Vec::new(),
+            has_timed_out: false,
             lock: None,
             rtnl: Rtnl::open().ok(),
             kernel: None,
@@ -128,21 +134,35 @@ impl SynLimit {
             throttled: false,
             quarantined: false,
         };
-        let fallback_reasons = match InstanceLock::take(&syn_limit.table.name) {
+        match InstanceLock::take(&syn_limit.table.name) {
             Ok(lock) => {
                 syn_limit.lock = Some(lock);
-                syn_limit.install()
+                syn_limit.install();
             }
             Err(taken) => {
-                vec![format!("{taken} already limits {uplink}, so this agent waits: stop one of them")]
+                let why = format!("{taken} already limits {uplink}, so this agent waits: stop one of them");
+                syn_limit.fallback_reasons.push(why);
             }
-        };
+        }
+        let fallback_reasons = syn_limit.fallback_reasons.clone();
         Ok((syn_limit, fallback_reasons))
     }
 
     #[must_use]
     pub const fn level(&self) -> FallbackLevel {
         self.table.level
+    }
+
+    /// Why each better fallback level is unavailable now.
+    #[must_use]
+    pub fn fallback_reasons(&self) -> &[String] {
+        &self.fallback_reasons
+    }
+
+    /// Whether [`Self::verify`] will try again to install the limit.
+    #[must_use]
+    pub const fn is_pending(&self) -> bool {
+        self.has_timed_out || self.lock.is_none()
     }
 
     /// Whether the limit applies regardless of the dead-man timer.
@@ -254,8 +274,8 @@ impl SynLimit {
         })
     }
 
-    /// Restores the rules if they were changed. Also follows a renamed or recreated uplink, and takes over
-    /// from an agent that has stopped.
+    /// Restores the rules if they were changed. Also follows a renamed or recreated uplink, takes over
+    /// from an agent that has stopped, and repeats an installation that has timed out.
     ///
     /// # Errors
     /// [`SynLimitError`] if they cannot be restored.
@@ -264,6 +284,9 @@ impl SynLimit {
             return self.take_over().map(|()| Found::Intact);
         }
         self.follow_uplink()?;
+        if self.has_timed_out {
+            return self.install_late().map(|()| Found::Intact);
+        }
         let Some(kernel) = &mut self.kernel else { return Ok(Found::Intact) };
         let generation = kernel.generation().map_err(SynLimitError::Kernel)?;
         if generation == self.generation {
@@ -292,27 +315,34 @@ impl SynLimit {
         nft::run(&rules::removal(&self.table)).map_err(|error| SynLimitError::Nft(error.into()))
     }
 
-    /// Installs the limit at the best available fallback level. Returns why each better one failed.
-    fn install(&mut self) -> Vec<String> {
+    /// Installs the limit at the best available fallback level, and records why each better one failed.
+    fn install(&mut self) {
         self.remove_orphans();
-        let (best, mut fallback_reasons) = (self.best, Vec::new());
+        self.fallback_reasons.clear();
+        self.has_timed_out = false;
+        let best = self.best;
         for level in [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput]
             .into_iter()
             .filter(|level| *level >= best)
         {
             self.table = Table::of(level, self.ifindex);
             match self.write_table() {
-                Ok(()) => return fallback_reasons,
+                Ok(()) => return,
                 // Every level needs nft, so report this only once.
                 Err(error @ KernelError::Nft(nft::Error::Missing)) => {
-                    fallback_reasons = vec![error.to_string()]
+                    self.fallback_reasons = vec![error.to_string()]
                 }
-                Err(why) => fallback_reasons.push(format!("no {level}: {why}")),
+                // The kernel may have taken the rules. Beside a table of a lower level, nobody would renew their timer.
+                Err(KernelError::Nft(nft::Error::Timeout)) => {
+                    self.fallback_reasons.push(nft::TRIED_AGAIN.into());
+                    self.has_timed_out = true;
+                    break;
+                }
+                Err(why) => self.fallback_reasons.push(format!("no {level}: {why}")),
             }
         }
         self.table = Table::of(FallbackLevel::None, self.ifindex);
         self.kernel = None;
-        fallback_reasons
     }
 
     /// Removes our tables for deleted interfaces. nft hooks by name, so they would limit a new interface of
@@ -332,15 +362,21 @@ impl SynLimit {
         }
     }
 
-    /// If the other agent has stopped, adopts its limit, throttle and quarantine, and resets the counts.
+    /// If the other agent has stopped, adopts its limit, throttle and quarantine.
     fn take_over(&mut self) -> Result<(), SynLimitError> {
         let Some(lock) = InstanceLock::take_over(&self.table.name) else { return Ok(()) };
         self.lock = Some(lock);
-        let fallback_reasons = self.install();
-        tracing::info!(rung = %self.level(), shortfalls = ?fallback_reasons, "took over the SYN limit of another agent that has ended");
+        tracing::info!("taking over the SYN limit of another agent that has ended");
+        self.install_late()
+    }
+
+    /// Installs the limit in an agent that already runs. The counts are reset, because earlier ones would look like a new flood.
+    fn install_late(&mut self) -> Result<(), SynLimitError> {
+        self.install();
         if self.level() == FallbackLevel::None {
             return Ok(());
         }
+        tracing::info!(rung = %self.level(), shortfalls = ?self.fallback_reasons, "the SYN limit is installed");
         nft::run(&format!("reset counters table {}\n", self.table))
             .map_err(|error| SynLimitError::Nft(error.into()))
     }
@@ -370,12 +406,12 @@ impl SynLimit {
             self.kernel = None;
             return Ok(());
         }
-        let fallback_reasons = self.install();
+        self.install();
         if self.level() == FallbackLevel::None {
             // As if it had not moved yet: the next call tries again.
             (self.uplink, self.ifindex) = before;
             (self.throttled, self.quarantined) = flags;
-            return Err(SynLimitError::NoLevel(fallback_reasons));
+            return Err(SynLimitError::NoLevel(self.fallback_reasons.clone()));
         }
         self.mark(flags)
     }
@@ -405,6 +441,9 @@ impl SynLimit {
         let mut kernel = Nfnetlink::open()?;
         let script = rules::ruleset(&self.table, &self.uplink, &self.policy);
         if let Err(first) = nft::run(&script) {
+            if first == nft::Error::Timeout {
+                return Err(first.into());
+            }
             // The table cannot be updated (changed sets, renamed uplink). Replace it in one transaction and
             // keep its state.
             let (throttled, quarantined) = self.flags();

@@ -7,6 +7,7 @@ use super::{
     rules::{BYPASS_MAX, TABLE},
 };
 use crate::kernel::NftError;
+use crate::nft;
 use crate::sock_diag::DiagError;
 use std::{fmt, io};
 
@@ -55,10 +56,13 @@ impl ProxyWarning {
 }
 
 fn no_proxy(why: &NftError) -> String {
-    if *why == NftError::Missing {
-        return why.to_string();
+    match why {
+        NftError::Missing => why.to_string(),
+        NftError::Timeout => nft::TRIED_AGAIN.into(),
+        NftError::Refused(_) => {
+            format!("no synproxy ({why}): needs a kernel with CONFIG_NFT_SYNPROXY (`modprobe nft_synproxy`)")
+        }
     }
-    format!("no synproxy ({why}): needs a kernel with CONFIG_NFT_SYNPROXY (`modprobe nft_synproxy`)")
 }
 
 #[derive(Debug, thiserror::Error)]

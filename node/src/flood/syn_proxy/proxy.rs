@@ -128,11 +128,26 @@ impl SynProxy {
             needing: 0,
             starved_last: None,
         };
-        match nft::check(&sample_ruleset()) {
-            Err(why) => warnings.push(ProxyWarning::NoProxy { why }),
-            Ok(()) => warnings.extend(proxy.adopt()),
-        }
+        warnings.extend(proxy.probe());
         (proxy, warnings)
+    }
+
+    /// If nft was too slow for [`Self::open`], repeats its check, and updates its `warnings`.
+    pub fn repeat_timed_out_probe(&mut self, warnings: &mut Vec<ProxyWarning>) {
+        let timed_out = ProxyWarning::NoProxy { why: nft::Error::Timeout };
+        if warnings.contains(&timed_out) {
+            warnings.retain(|warning| *warning != timed_out);
+            warnings.extend(self.probe());
+        }
+    }
+
+    fn probe(&mut self) -> Option<ProxyWarning> {
+        match nft::check(&sample_ruleset()) {
+            Err(why) => Some(ProxyWarning::NoProxy { why }),
+            Ok(()) if matches!(self.stage, Stage::Lowered) => self.adopt(),
+            // The table is this agent's own.
+            Ok(()) => None,
+        }
     }
 
     /// Turns the proxy on for exactly these addresses and ports.

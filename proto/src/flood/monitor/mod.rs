@@ -141,6 +141,8 @@ impl FloodMonitor {
         let sample = &watched.sample;
         let elapsed = sample.elapsed;
         let findings = self.detectors.tick(now, sample, watched.integrity);
+        // The limit may be installed after the start.
+        self.limited |= watched.cut.is_some();
         let counts = Counts::of(sample, watched.cut.unwrap_or_default());
         let throttle = self.throttle.update(elapsed, flood::worst(&findings), counts.cut);
 

@@ -145,11 +145,14 @@ fn a_victim_is_not_throttled_and_uses_the_syn_proxy_only_without_cookies() {
 }
 
 #[test]
-fn a_flood_is_reported_even_without_a_limit() {
+fn a_flood_is_reported_even_without_a_limit_and_as_throttled_once_there_is_one() {
     let mut monitor = FloodMonitor::new(Resumed::default());
-    let actions = run(&mut monitor, 1, &raw(100), 0);
+    let watched = MonitorInput { sample: raw(100), ..MonitorInput::default() };
+    let actions = monitor.tick(Instant::ZERO, 1_000, &watched);
     assert_eq!((actions.throttle, monitor.seen().posture), (true, ThrottleState::Unlimited));
     assert!(monitor.flood().is_some());
+    run(&mut monitor, 1, &raw(100), 0);
+    assert_eq!(monitor.seen().posture, ThrottleState::Throttled);
 }
 
 #[test]
