@@ -28,7 +28,7 @@ pub(super) struct Upgrader {
 /// What the checks of system files need to hear about the new program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Vouching {
-    /// There are no baselines, or an admin has deployed this program before.
+    /// The checks are off, or an admin has deployed this program before.
     Unneeded,
     /// This operator announces it first.
     Announce,
@@ -114,7 +114,8 @@ impl Vouching {
             None | Some(OperatorRole::Viewer) => Err(Failure::Failed(
                 "an upgrade needs the role caretaker or admin. Nothing was changed.".into(),
             )),
-            Some(OperatorRole::Admin | OperatorRole::Caretaker) if state.baselines.of.is_empty() => {
+            // Not whether there are baselines: a first scan that is under way may have read the old program.
+            Some(OperatorRole::Admin | OperatorRole::Caretaker) if !state.checks_files() => {
                 Ok(Self::Unneeded)
             }
             Some(OperatorRole::Admin) => Ok(Self::Announce),
@@ -127,13 +128,13 @@ impl Vouching {
 mod tests {
     use super::*;
     use crate::sample;
-    use stead_proto::id::NodeId;
+    use stead_proto::codec::versions::MeshVersion;
     use stead_proto::roster::Operator;
 
     #[test]
     fn an_admin_vouches_for_a_program_and_a_caretaker_upgrades_without_that() {
         let mut state = Agreement::of(&sample::healthy()).state().unwrap().clone();
-        state.baselines.of.insert(NodeId(1), Default::default());
+        (state.version, state.site.integrity.enabled) = (MeshVersion(8), true);
         state.baselines.deployed = vec![[1; 32]];
         let mut vouching = |role, program| {
             let key = PublicKey([9; 32]);
@@ -144,5 +145,22 @@ mod tests {
         assert_eq!(vouching(OperatorRole::Caretaker, [2; 32]), Some(Vouching::LeftToAdmin));
         assert_eq!(vouching(OperatorRole::Caretaker, [1; 32]), Some(Vouching::Unneeded));
         assert_eq!(vouching(OperatorRole::Viewer, [1; 32]), None);
+    }
+
+    #[test]
+    fn a_program_is_announced_while_the_first_scans_are_under_way() {
+        let mut state = Agreement::of(&sample::healthy()).state().unwrap().clone();
+        let key = PublicKey([9; 32]);
+        state
+            .operators
+            .insert(key, Operator { name: sample::name("bob"), role: OperatorRole::Admin, serial: 0 });
+        state.baselines.of.clear();
+        let mut vouching = |version, enabled| {
+            (state.version, state.site.integrity.enabled) = (MeshVersion(version), enabled);
+            Vouching::of(&state, &key, &[[2; 32]]).ok()
+        };
+        assert_eq!(vouching(8, true), Some(Vouching::Announce));
+        assert_eq!(vouching(8, false), Some(Vouching::Unneeded));
+        assert_eq!(vouching(7, true), Some(Vouching::Unneeded));
     }
 }

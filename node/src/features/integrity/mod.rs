@@ -15,10 +15,8 @@ mod scanner;
 mod tests;
 mod watcher;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use stead_proto::codec::versions::MeshVersion;
 use stead_proto::features::integrity::baseline::IntegritySeen;
 use stead_proto::features::integrity::comparison::Scan;
 use stead_proto::features::integrity::spec::IntegrityPolicy;
@@ -35,8 +33,6 @@ use crate::log_events;
 use authors::Authors;
 use scanner::Scanner;
 
-/// The first version that stores baselines.
-const SINCE: MeshVersion = MeshVersion(8);
 const SCAN_EVERY: Duration = Duration::from_secs(60);
 /// The same while the package manager runs: no event marks its end.
 const SCAN_WHILE_BUSY_EVERY: Duration = Duration::from_secs(2);
@@ -56,8 +52,7 @@ pub(crate) async fn run(context: Context, findings: Findings) {
 
 impl Checker {
     async fn run(mut self) {
-        let is_on = |state: &Arc<State>| state.version >= SINCE && state.site.integrity.enabled;
-        while self.context.states.wait_for(is_on).await.is_ok() {
+        while self.context.states.wait_for(|state| state.checks_files()).await.is_ok() {
             let policy = self.context.states.borrow().site.integrity.clone();
             self.check(policy).await;
             self.findings.changes.send_replace(None);

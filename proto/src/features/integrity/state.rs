@@ -3,6 +3,7 @@
 //! **Invariant.** A report changes only its author's baseline, only once, and only as [`Baseline::permits`] allows.
 
 use super::baseline::{Baseline, IntegritySeen, Update};
+use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::id::{Digest, NodeId};
@@ -17,7 +18,16 @@ use crate::site::Site;
 use crate::state::State;
 use alloc::{sync::Arc, vec::Vec};
 
+/// The first version that stores baselines.
+const SINCE: MeshVersion = MeshVersion(8);
+
 impl State {
+    /// Whether the servers compare their files with baselines.
+    #[must_use]
+    pub fn checks_files(&self) -> bool {
+        self.version >= SINCE && self.site.integrity.enabled
+    }
+
     /// What a report says about its server's files, if it was compared with the current baseline.
     #[must_use]
     pub fn integrity_in<'r>(&self, report: &'r Report) -> Option<&'r IntegritySeen> {
