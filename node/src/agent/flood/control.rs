@@ -15,15 +15,16 @@ use stead_proto::time::{Instant, Span};
 
 use super::syn_proxy::{DesiredState, SynProxyHandle};
 use crate::agent::endpoint::addresses::arrivals;
+use crate::base::clock;
 use crate::flood::syn_limit::limiter::{Counters, Found, SynLimit, SynLimitError};
 use crate::flood::syn_limit::rules::FallbackLevel;
 use crate::log_events;
 
 /// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
-    syn_limit: Option<SynLimit>,
-    /// Why there is no `syn_limit`.
-    open_errors: Vec<String>,
+    /// Or why there is none.
+    syn_limit: Result<SynLimit, String>,
+    verify_from: Instant,
     policy: GuardPolicy,
     counters: Counters,
     renewed_at: Instant,
@@ -35,19 +36,19 @@ pub(crate) struct FloodControl {
 impl FloodControl {
     pub(crate) fn open(uplink: &str, ifindex: Option<u32>, state: &State) -> Self {
         let policy = state.site.guard.clone();
-        let (mut syn_limit, open_errors) =
-            match ifindex.map(|ifindex| SynLimit::open(uplink, ifindex, policy.clone())) {
-                Some(Ok((syn_limit, _))) => (Some(syn_limit), Vec::new()),
-                Some(Err(error)) => (None, vec![error.to_string()]),
-                None => (None, vec![format!("the uplink {uplink} does not exist")]),
-            };
-        for reason in syn_limit.as_ref().map_or(&open_errors[..], SynLimit::fallback_reasons) {
+        let mut syn_limit = match ifindex.map(|ifindex| SynLimit::open(uplink, ifindex, policy.clone())) {
+            Some(Ok((syn_limit, _))) => Ok(syn_limit),
+            Some(Err(error)) => Err(error.to_string()),
+            None => Err(format!("the uplink {uplink} does not exist")),
+        };
+        for reason in fallback_reasons(&syn_limit) {
             tracing::warn!("SYN limit: {reason}");
         }
-        let counters = syn_limit.as_mut().and_then(|syn_limit| syn_limit.counters().ok()).unwrap_or_default();
+        let counters =
+            syn_limit.as_mut().ok().and_then(|syn_limit| syn_limit.counters().ok()).unwrap_or_default();
         Self {
             syn_limit,
-            open_errors,
+            verify_from: Instant::ZERO,
             policy,
             counters,
             renewed_at: Instant::ZERO,
@@ -59,11 +60,11 @@ impl FloodControl {
 
     /// Whether there is a limit at all.
     pub(crate) fn limits(&self) -> bool {
-        self.syn_limit.as_ref().is_some_and(|syn_limit| syn_limit.level() != FallbackLevel::None)
+        self.syn_limit.as_ref().is_ok_and(|syn_limit| syn_limit.level() != FallbackLevel::None)
     }
 
     pub(crate) fn is_throttled(&self) -> bool {
-        self.syn_limit.as_ref().is_some_and(SynLimit::is_throttled)
+        self.syn_limit.as_ref().is_ok_and(SynLimit::is_throttled)
     }
 
     /// Whether the SYN proxy is active, and the fullest accept queue of the endpoints' ports.
@@ -78,7 +79,7 @@ impl FloodControl {
         if state.site.guard != self.policy {
             self.policy = state.site.guard.clone();
             let followed =
-                self.syn_limit.as_mut().map(|syn_limit| syn_limit.follow(state.site.guard.clone()));
+                self.syn_limit.as_mut().ok().map(|syn_limit| syn_limit.follow(state.site.guard.clone()));
             self.log_failure(followed, "cannot apply the site's SYN limit");
         }
     }
@@ -91,7 +92,7 @@ impl FloodControl {
     /// SYNs blocked since the last call; `None` if there is no limit.
     pub(crate) fn cut(&mut self) -> Option<u64> {
         let syn_limit =
-            self.syn_limit.as_mut().filter(|syn_limit| syn_limit.level() != FallbackLevel::None)?;
+            self.syn_limit.as_mut().ok().filter(|syn_limit| syn_limit.level() != FallbackLevel::None)?;
         let now = syn_limit.counters().ok()?;
         // A counter that went back was reset and counts from zero.
         let since = |now: u64, then: u64| now.checked_sub(then).unwrap_or(now);
@@ -103,7 +104,15 @@ impl FloodControl {
 
     /// Verifies the limit's rules. Returns a message if they were tampered with.
     pub(crate) fn verify(&mut self) -> Option<String> {
-        match self.syn_limit.as_mut()?.verify() {
+        let begun = clock::now();
+        if begun < self.verify_from {
+            return None;
+        }
+        let found = self.syn_limit.as_mut().ok()?.verify();
+        let took = clock::now().since(begun);
+        // A slow nft blocks this thread, which must notice floods too. It gets a quarter of the time at most.
+        self.verify_from = begun.after(took.times(4));
+        match found {
             Ok(Found::Intact) => None,
             Ok(Found::Restored) => {
                 Some("the SYN limit's rules were tampered with and have been restored".into())
@@ -116,7 +125,7 @@ impl FloodControl {
     }
 
     pub(crate) fn throttle(&mut self, on: bool) {
-        let Some(syn_limit) = &mut self.syn_limit else { return };
+        let Ok(syn_limit) = &mut self.syn_limit else { return };
         let done = match (on, syn_limit.is_throttled()) {
             (true, false) => {
                 tracing::warn!(
@@ -136,7 +145,7 @@ impl FloodControl {
 
     /// Blocks or unblocks outgoing connections. The allow-list and incoming connections are exempt.
     pub(crate) fn quarantine(&mut self, on: bool) {
-        let Some(syn_limit) = &mut self.syn_limit else { return };
+        let Ok(syn_limit) = &mut self.syn_limit else { return };
         let done = match (on, syn_limit.is_quarantined()) {
             (true, false) => syn_limit.quarantine(&[]),
             (false, true) => {
@@ -154,7 +163,8 @@ impl FloodControl {
     pub(crate) fn renew(&mut self, at: Instant) {
         let every = Span::from_ms(self.policy.renew_every_ms.into());
         let due = at.since(self.renewed_at) >= every;
-        let Some(syn_limit) = self.syn_limit.as_mut().filter(|syn_limit| due && !syn_limit.is_throttled())
+        let Some(syn_limit) =
+            self.syn_limit.as_mut().ok().filter(|syn_limit| due && !syn_limit.is_throttled())
         else {
             return;
         };
@@ -174,8 +184,8 @@ impl FloodControl {
 
     pub(crate) fn levels(&self) -> Vec<FallbackSeen> {
         let level = self.syn_limit.as_ref().map_or(FallbackLevel::None, SynLimit::level);
-        let reasons = self.syn_limit.as_ref().map_or(&self.open_errors[..], SynLimit::fallback_reasons);
-        let is_pending = self.syn_limit.as_ref().is_some_and(SynLimit::is_pending);
+        let reasons = fallback_reasons(&self.syn_limit);
+        let is_pending = self.syn_limit.as_ref().is_ok_and(SynLimit::is_pending);
         let restart = (level == FallbackLevel::None && !is_pending).then(|| "then restart the agent".into());
         let remedy = Vec::from_iter(reasons.iter().cloned().chain(restart)).join("; ");
         let limit = FallbackSeen {
@@ -215,6 +225,10 @@ impl FloodControl {
             Some(Err(_)) | None => {}
         }
     }
+}
+
+fn fallback_reasons(syn_limit: &Result<SynLimit, String>) -> &[String] {
+    syn_limit.as_ref().map_or_else(std::slice::from_ref, SynLimit::fallback_reasons)
 }
 
 /// The addresses and ports at which visitors arrive. DNS endpoints use this host's own addresses.

@@ -284,7 +284,7 @@ impl SynLimit {
             return self.take_over().map(|()| Found::Intact);
         }
         self.follow_uplink()?;
-        if self.has_timed_out {
+        if self.has_timed_out && self.lock.is_some() {
             return self.install_late().map(|()| Found::Intact);
         }
         let Some(kernel) = &mut self.kernel else { return Ok(Found::Intact) };
