@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-/// After this, a script on a machine counts as hung. Beside other scenarios on two cores, `stead protect` can take 20 minutes.
+/// After this, a script on a machine counts as hung. Beside other scenarios on two cores, `stead protect` can take over 15 minutes.
 pub(crate) const SCRIPT_SECONDS_MAX: u64 = 1_800;
 const BOOT_SECONDS_MAX: u64 = 120;
 

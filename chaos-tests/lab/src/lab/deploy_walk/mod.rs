@@ -33,8 +33,8 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(120);
 
 const SITE: &str = "[service.web]\ncheck = { http = \"http://127.0.0.1:80/health\" }\n\n[endpoint.www]\n\
      address = \"10.83.0.100\"\nports = [80]\nservices = [\"web\"]\ndriver = \"vip\"\n";
-/// The lease that a holder chooses here, 60 ms, ends when the hypervisor pauses this machine for an upload's writes. This one
-/// outlasts such a pause, but not the restart of an agent.
+/// The lease that a holder chooses here, 60 ms, ends when its threads wait as long for a processor. This one
+/// outlasts such a wait, but not the restart of an agent.
 const STEADY_LEASE: &str = "lease = \"250ms\"\n";
 
 /// Runs commands on the operator's machine.
