@@ -1,8 +1,8 @@
 //! A server with 512 MiB and no swap runs the shop, its database, and all that stead does for them.
 
+use super::HOLDER;
 use super::data::{PRIMARY, wait_until_protected};
-use super::stock_kernel::SLOW_LEASE;
-use super::{DEPLOY, HOLDER};
+use super::stock_kernel::deploy_under_emulation;
 use crate::image::{Image, SERVER};
 use crate::laptop::{HOST, Laptop};
 use crate::sites::{SHOP, Site};
@@ -55,8 +55,7 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     laptop.wait_for("ssh -o ConnectTimeout=10 web2 systemctl is-active shop postgresql@15-main")?;
 
     laptop.write_site()?;
-    laptop.edit_site(SLOW_LEASE.0, SLOW_LEASE.1)?;
-    laptop.enter(DEPLOY)?;
+    deploy_under_emulation(&laptop)?;
     laptop.shell.run("umask 077; openssl rand -hex 32 > backup.password")?;
     laptop.extend_site(DATA)?;
     laptop.enter("stead apply site.toml")?;

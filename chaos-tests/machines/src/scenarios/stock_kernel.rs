@@ -9,8 +9,13 @@ use anyhow::ensure;
 
 pub(super) const IMAGE: Image = Image::with("kernel", "nginx linux-image-cloud-amd64 ifupdown");
 
-/// An emulated processor is too slow for the default lease.
-pub(super) const SLOW_LEASE: (&str, &str) = ("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n");
+/// An emulated processor is too slow for the default lease. At first it is also too slow for pages and for nft, which stead reports.
+pub(super) fn deploy_under_emulation(laptop: &Laptop) -> anyhow::Result<()> {
+    laptop.edit_site("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n")?;
+    let exit_code = laptop.try_to_enter(DEPLOY)?.exit_code;
+    ensure!(matches!(exit_code, Some(0 | 3)), "`{DEPLOY}` ended with the exit code {exit_code:?}");
+    laptop.wait_for("stead status").map(drop)
+}
 
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let laptop = Laptop::boot(world)?;
@@ -25,15 +30,14 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
         .run("for server in web1 web2; do ssh $server 'hostname > /var/www/html/index.html'; done")?;
 
     laptop.write_site()?;
-    laptop.edit_site(SLOW_LEASE.0, SLOW_LEASE.1)?;
     // This site has no certificate.
     laptop.edit_site("ports = [80, 443]", "ports = [80]")?;
-    laptop.enter(DEPLOY)?;
+    deploy_under_emulation(&laptop)?;
     laptop.check_firewalls(&SERVERS)?;
-    // The first calls of nft may time out under emulation, and the agent repeats them.
-    laptop.wait_for("stead status && stead doctor")?;
     for command in ["stead status", "stead doctor"] {
-        let screen = laptop.enter(command)?;
+        // Under emulation, the agent stalls now and then, and says so.
+        let screen = laptop.wait_for(&format!("{command} 2>&1"))?;
+        println!("$ {command}\n{screen}");
         ensure!(
             !screen.contains("os error") && !screen.contains("bpf_"),
             "`{command}` prints the error of a system call"
