@@ -20,6 +20,9 @@ use crate::flood::syn_limit::limiter::{Counters, Found, SynLimit, SynLimitError}
 use crate::flood::syn_limit::rules::FallbackLevel;
 use crate::log_events;
 
+/// A check can seem to take hours, if the machine is suspended during it.
+const VERIFY_PAUSE_MAX: Span = Span::from_ms(30_000);
+
 /// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
     /// Or why there is none.
@@ -109,9 +112,9 @@ impl FloodControl {
             return None;
         }
         let found = self.syn_limit.as_mut().ok()?.verify();
-        let took = clock::now().since(begun);
-        // A slow nft blocks this thread, which must notice floods too. It gets a quarter of the time at most.
-        self.verify_from = begun.after(took.times(4));
+        let ended = clock::now();
+        // A slow nft blocks this thread, which must notice floods too. So a pause of three times its length follows each check.
+        self.verify_from = ended.after(ended.since(begun).times(3).min(VERIFY_PAUSE_MAX));
         match found {
             Ok(Found::Intact) => None,
             Ok(Found::Restored) => {
