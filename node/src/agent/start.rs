@@ -31,6 +31,7 @@ use super::events::report_unhealthy;
 use super::flood::dead_man_timer::DeadManTimer;
 use super::flood::monitor;
 use super::flood::monitor::MonitorThread;
+use super::flood::syn_proxy::unchecked_level;
 use super::lease_thread::{LeaseThread, Network};
 use super::own_node::{OwnNode, Replicated};
 use super::peers::recovery_notifier::RecoveryNotifier;
@@ -86,7 +87,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (endpoints, driver_thread) = starting.start_endpoints(&mut kernel, &mut tasks).await?;
     let uplink = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
     let another_uplink = link_changes::run(uplink, endpoints.driver.clone(), starting.events.clone());
-    let levels = watch::Sender::new(vec![gate_level(&kernel.seen)]);
+    let levels = watch::Sender::new(vec![gate_level(&kernel.seen), unchecked_level()]);
     let parts = starting.parts(&mut kernel, network, queued_events, endpoints, levels.subscribe())?;
     let agent = assemble(parts, &mut tasks)?;
     let lease_thread = lease_thread.run(agent.event_loop, agent.event_queue)?;

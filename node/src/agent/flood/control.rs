@@ -13,7 +13,7 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 
-use super::syn_proxy::{DesiredState, SynProxyHandle};
+use super::syn_proxy::{DesiredState, SynProxyHandle, unchecked_level};
 use crate::agent::endpoint::addresses::arrivals;
 use crate::base::clock;
 use crate::flood::syn_limit::limiter::{Counters, Found, SynLimit, SynLimitError};
@@ -198,9 +198,7 @@ impl FloodControl {
             cost: level.cost().into(),
             remedy: stead_proto::roster::bounded_text(&remedy),
         };
-        // The proxy's status is empty until its thread has run once.
-        let proxy = Some(self.syn_proxy.status().level).filter(|level| !level.part.is_empty());
-        std::iter::once(limit).chain(proxy).collect()
+        vec![limit, self.syn_proxy.status().level.unwrap_or_else(unchecked_level)]
     }
 
     /// Stops the SYN proxy, and deliberately leaves the SYN limit in place.

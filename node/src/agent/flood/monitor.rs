@@ -29,6 +29,7 @@ use super::bans;
 use super::control::FloodControl;
 use super::dead_man_timer::DeadManTimer;
 use super::sensor_reader::SensorReader;
+use super::syn_proxy::unchecked_level;
 use crate::agent::records_file::RecordsFile;
 use crate::base::clock;
 use crate::flood::sensors::sockets;
@@ -282,11 +283,14 @@ impl MonitorLoop {
     fn tell(&mut self, at: Instant, urgent: bool) {
         self.urgent |= urgent;
         if at.since(self.levels_at) >= LEVELS_EVERY {
-            self.levels_at = at;
             let mut levels = vec![self.context.gate_level.clone()];
             levels.extend(self.sensor_reader.levels());
             levels.extend(self.control.levels());
             levels.extend(bans::level(&self.context.states.borrow(), self.context.me));
+            // An unchecked level is replaced as soon as possible.
+            if !levels.contains(&unchecked_level()) {
+                self.levels_at = at;
+            }
             self.context.levels.send_replace(levels);
         }
         if !self.urgent && at.since(self.told_at) < TELL_EVERY {

@@ -20,6 +20,7 @@ use crate::log_events;
 
 /// The interval for maintaining the proxy and reading the accept queues.
 const ROUND: Duration = Duration::from_secs(1);
+const PART: &str = "inbound shield";
 
 /// The proxy's desired state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +34,19 @@ pub(crate) struct DesiredState {
 pub(crate) struct ProxyStatus {
     pub(crate) raised: bool,
     pub(crate) fullest: Option<QueueSeen>,
-    pub(crate) level: FallbackSeen,
+    /// `None` until the thread has tried the kernel, which a slow nft delays.
+    pub(crate) level: Option<FallbackSeen>,
+}
+
+/// What the agent reports until it knows the level.
+pub(crate) fn unchecked_level() -> FallbackSeen {
+    FallbackSeen {
+        part: PART.into(),
+        rung: "not checked".into(),
+        best: false,
+        cost: String::new(),
+        remedy: "the agent has not checked it yet; try again in a minute".into(),
+    }
 }
 
 /// The flood monitor's handle to the thread.
@@ -166,7 +179,7 @@ impl SynProxyThread {
         let fullest =
             queues.iter().max_by_key(|queue| u64::from(queue.used) * 1_000 / u64::from(queue.max.max(1)));
         let fullest = fullest.map(|queue| QueueSeen { port: queue.port, used: queue.used, max: queue.max });
-        let status = ProxyStatus { raised: self.proxy.is_raised(), fullest, level: self.level() };
+        let status = ProxyStatus { raised: self.proxy.is_raised(), fullest, level: Some(self.level()) };
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
@@ -176,7 +189,7 @@ impl SynProxyThread {
         let (costs, remedies): (Vec<&str>, Vec<String>) = shortfalls.unzip();
         let proxy = !self.warnings.iter().any(|warning| matches!(warning, ProxyWarning::NoProxy { .. }));
         FallbackSeen {
-            part: "inbound shield".into(),
+            part: PART.into(),
             rung: if proxy { "SYN cookies and nft synproxy" } else { "SYN cookies" }.into(),
             best: proxy && remedies.is_empty(),
             cost: bounded_text(&costs.concat()),
