@@ -3,6 +3,7 @@
 mod by_hand;
 mod data;
 mod domains;
+mod emulation;
 mod everyday;
 mod hostile;
 mod jobs;

@@ -2,7 +2,7 @@
 
 use super::HOLDER;
 use super::data::{PRIMARY, wait_until_protected};
-use super::stock_kernel::deploy_under_emulation;
+use super::emulation::deploy_under_emulation;
 use crate::image::{Image, SERVER};
 use crate::laptop::{HOST, Laptop};
 use crate::sites::{SHOP, Site};

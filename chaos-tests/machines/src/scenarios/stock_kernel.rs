@@ -1,6 +1,7 @@
 //! Debian 12's kernel, 6.1, has no tcx. That is nothing for the operator to do, and the gate must work there.
 
-use super::{DEPLOY, HOLDER, SERVERS};
+use super::emulation::deploy_under_emulation;
+use super::{HOLDER, SERVERS};
 use crate::image::{Image, SERVER};
 use crate::laptop::{HOST, Laptop};
 use crate::virtual_machine;
@@ -8,14 +9,6 @@ use crate::world::World;
 use anyhow::ensure;
 
 pub(super) const IMAGE: Image = Image::with("kernel", "nginx linux-image-cloud-amd64 ifupdown");
-
-/// An emulated processor is too slow for the default lease. At first it is also too slow for pages and for nft, which stead reports.
-pub(super) fn deploy_under_emulation(laptop: &Laptop) -> anyhow::Result<()> {
-    laptop.edit_site("[endpoint.www]\n", "[endpoint.www]\nlease = \"3s\"\n")?;
-    let exit_code = laptop.try_to_enter(DEPLOY)?.exit_code;
-    ensure!(matches!(exit_code, Some(0 | 3)), "`{DEPLOY}` ended with the exit code {exit_code:?}");
-    laptop.wait_for("stead status").map(drop)
-}
 
 pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     let laptop = Laptop::boot(world)?;
