@@ -7,6 +7,7 @@ use crate::machine::Machine;
 use anyhow::ensure;
 
 /// The modules are loaded at the boot, because under emulation that would exceed the agent's deadline for `nft`.
+/// The kernel's mitigations guard against flaws of real processors, and make each emulated system call flush QEMU's TLB.
 const BOOT: &str = r#"
     printf 'auto eth0\niface eth0 inet static\n  address 10.90.%s.2/24\n  gateway 10.90.%s.1\n' "$N" "$N" > "$ROOT/etc/network/interfaces"
     echo '/dev/vda / ext4 defaults 0 0' > "$ROOT/etc/fstab"
@@ -17,7 +18,7 @@ const BOOT: &str = r#"
     ip addr add "10.90.$N.1/24" dev "p$N"
     ip link set "p$N" up
     qemu-system-x86_64 -daemonize -display none -accel tcg -cpu Nehalem -smp 2 -m 512 -serial "file:$ROOT.console" \
-        -kernel "$ROOT/vmlinuz" -initrd "$ROOT/initrd.img" -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet' \
+        -kernel "$ROOT/vmlinuz" -initrd "$ROOT/initrd.img" -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off quiet' \
         -drive "file=$ROOT.disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
         -nic "tap,ifname=p$N,script=no,downscript=no,model=virtio-net-pci""#;
 

@@ -64,8 +64,9 @@ pub(super) fn play(world: &mut World) -> anyhow::Result<()> {
     for server in ["web1", "web2"] {
         laptop.shell.run(&format!("ssh {server} '{}'", SITE.use_relay))?;
     }
-    laptop.wait_for("[ $(ssh web2 ls /srv/shop/uploads | wc -l) = 2048 ]")?;
+    // Each login takes the emulated server seconds of processor time. A series of them would starve the copies, which run at low priority.
     wait_until_protected(&laptop)?;
+    laptop.wait_for("[ $(ssh web2 ls /srv/shop/uploads | wc -l) = 2048 ]")?;
     for backup in ["main", "uploads", "notes"] {
         laptop.wait_for(&format!("stead backup run {backup} --prove"))?;
     }
