@@ -9,13 +9,12 @@ tier=.ci/$(basename "$0")
 scratch=$(mktemp -d)
 touch "$scratch/tests"
 current=start
-background=
+# The ids of the processes that run beside the steps, by their names.
+declare -A background=()
 
 end() {
     local status=$?
-    if [ -n "$background" ]; then
-        kill "$background" 2>/dev/null || true
-    fi
+    kill "${background[@]}" 2>/dev/null || true
     # An interrupted dpkg would need a repair.
     wait
     if [ "$status" -ne 0 ]; then
@@ -72,16 +71,21 @@ tests_without_simulations() {
     workspace_tests --doc
 }
 
-# The simulations get only the time that the next steps leave unused (sched(7)).
+# The simulations get only the time that the next steps leave unused (sched(7)). Usage: begin_simulations [PID-TO-WAIT-FOR]
 begin_simulations() {
-    chrt --idle 0 timeout "${minutes_max}m" cargo test --workspace "${simulations[@]/#/--test=}" >"$scratch/simulations" 2>&1 &
-    background=$!
+    {
+        if [ $# -gt 0 ]; then
+            tail --pid="$1" --follow /dev/null
+        fi
+        exec chrt --idle 0 timeout "${minutes_max}m" cargo test --workspace "${simulations[@]/#/--test=}"
+    } >"$scratch/simulations" 2>&1 &
+    background[simulations]=$!
 }
 
 finish_simulations() {
     local status=0
-    wait "$background" || status=$?
-    background=
+    wait "${background[simulations]}" || status=$?
+    unset 'background[simulations]'
     tee -a "$scratch/tests" <"$scratch/simulations"
     return "$status"
 }
