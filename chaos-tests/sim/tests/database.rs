@@ -31,6 +31,16 @@ fn no_acknowledged_commit_is_lost_without_the_relay() {
     }
 }
 
+/// Each of them fails if the model leaves out what a driver does, or includes what the manual names as a limit.
+#[test]
+fn seeds_at_the_edge_of_the_model_pass() {
+    assert_eq!(search([620], Engine::Postgres, Rules::SOUND).err(), None);
+    assert_eq!(search([12_225], Engine::MariaDb, Rules::SOUND).err(), None);
+    for (seed, engine) in [(249, Engine::Postgres), (33, Engine::MariaDb), (2_562, Engine::MariaDb)] {
+        assert_eq!(without_relay(seed, engine, None), None, "{engine:?}, seed {seed}");
+    }
+}
+
 #[test]
 fn every_rule_is_needed() {
     use Rule::*;

@@ -179,7 +179,6 @@ impl<'t> World<'t> {
 
     fn inject_fault(&mut self) {
         let (at, other) = (self.rng.place(self.hosts.len()), self.rng.place(self.hosts.len()));
-        let floor = self.record().floor;
         let host = &mut self.hosts[at];
         match self.rng.below(20) {
             0..=1 => host.postgres.process = Process::Stopped,
@@ -200,16 +199,27 @@ impl<'t> World<'t> {
             }
             16 => self.holder = host.id,
             17..=18 => host.image = host.image.take().or(host.postgres.disk.clone()),
-            _ => {
-                if let Some(image) =
-                    host.image.take_if(|image| image.position() < floor && !self.was_restored)
-                {
-                    (host.postgres.disk, host.keeper, host.is_held_back, self.was_restored) =
-                        (Some(image), None, true, true);
-                    host.postgres.start();
-                }
-            }
+            _ => self.restore_image(at),
         }
+    }
+
+    /// Once in a run, and only to an image from before the floor. The limits in `docs/databases.md` name what is left out.
+    fn restore_image(&mut self, at: usize) {
+        let (record, host) = (self.record(), &self.hosts[at]);
+        // It has acknowledged commits that no other server has, and the old primary returns without them.
+        let is_given_back = self.is_direct
+            && self.engine == Engine::MariaDb
+            && record.primary == host.id
+            && record.previous.is_some();
+        // An image from the moment of a promotion lacks `standby.signal`.
+        let is_covered = |image: &Disk| image.position() < record.floor && image.starts_read_only;
+        if self.was_restored || is_given_back || !host.image.as_ref().is_some_and(is_covered) {
+            return;
+        }
+        self.was_restored = true;
+        let host = &mut self.hosts[at];
+        (host.postgres.disk, host.keeper, host.is_held_back) = (host.image.take(), None, true);
+        host.postgres.start();
     }
 
     fn step_agent(&mut self, at: usize) -> Result<(), String> {
@@ -281,6 +291,10 @@ impl<'t> World<'t> {
             host.keeper
                 .iter_mut()
                 .for_each(|keeper| keeper.finished(self.now, &action, result.ok_or_else(String::new)));
+            // Without the relay, a primary is open as soon as it is writable.
+            if self.is_direct && matches!(action, Action::Promote(_)) && result.is_some() {
+                self.check_complete(at)?;
+            }
         }
         Ok(())
     }
@@ -355,8 +369,18 @@ impl<'t> World<'t> {
         (is_admitted && self.reaches(at, source) && !host.is_held_back).then_some(source)
     }
 
+    /// MariaDB's promotion stops the receiver first, and a keeper does not start it again by an outdated record.
+    fn has_stopped_receiving(&self, at: usize) -> bool {
+        let host = &self.hosts[at];
+        let marker = host.postgres.disk.as_ref().and_then(|disk| disk.marker);
+        self.engine == Engine::MariaDb
+            && marker
+                .is_some_and(|marker| marker.primary == host.id && marker.epoch > self.log[host.view].epoch)
+    }
+
     fn replicate(&mut self, at: usize) {
-        let (id, source) = (self.hosts[at].id, self.source_of(at));
+        let id = self.hosts[at].id;
+        let source = self.source_of(at).filter(|_| !self.has_stopped_receiving(at));
         let from = source.and_then(|source| self.hosts[source].postgres.disk.as_ref());
         let own = self.hosts[at]
             .postgres
