@@ -59,13 +59,8 @@ pub(crate) async fn run(
     }
     let mut announced = false;
     while !left.is_empty() {
-        let answers = query_all(access, ASK_WITHIN).await;
+        let answers = ask_majority(access).await?;
         let agreement = Agreement::of(&answers);
-        if !agreement.quorum {
-            return Err(Failure::NoQuorum(
-                "less than a majority of the voters answers, so the upgrade stops".into(),
-            ));
-        }
         if let Some(unknown) = left.iter().find(|server| id(&agreement, server).is_none()) {
             return Err(Failure::Usage(format!(
                 "the mesh has no server {}: `stead nodes` lists the names; write NAME=DESTINATION",
@@ -84,6 +79,18 @@ pub(crate) async fn run(
     Ok(())
 }
 
+/// A busy server may miss a question, and a restart may have caused an election.
+async fn ask_majority(access: &MeshAccess) -> Result<Answers, Failure> {
+    let asking = until(access, HEALTHY_WITHIN, |agreement| agreement.quorum);
+    progress::during("waiting for a majority of the voters", asking).await.ok_or_else(|| {
+        Failure::NoQuorum(
+            "less than a majority of the voters answers, so the upgrade stops. `stead status` shows which are missing. \
+             The same command goes on with the servers that are left"
+                .into(),
+        )
+    })
+}
+
 async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answers) -> Result<(), Failure> {
     let name = server.target.name.clone();
     let agreement = Agreement::of(answers);
@@ -99,7 +106,7 @@ async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answ
         }
         drain(access, node, true).await?;
         let given = until(access, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
-        if !given {
+        if given.is_none() {
             drain(access, node, false).await?;
             return Err(Failure::Failed(format!(
                 "no other server can take over the endpoints of {name}. Nothing was changed on it"
@@ -202,15 +209,20 @@ async fn becomes_healthy(access: &MeshAccess, node: NodeId, server: &Server) -> 
     progress::during(&format!("waiting until {} is healthy", server.target.name), look).await
 }
 
-async fn until(access: &MeshAccess, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
+/// The first answers for which `holds` is true.
+async fn until(
+    access: &MeshAccess,
+    within: Duration,
+    holds: impl Fn(&Agreement<'_>) -> bool,
+) -> Option<Answers> {
     let end = Instant::now() + within;
     loop {
         let answers = query_all(access, ASK_WITHIN).await;
         if holds(&Agreement::of(&answers)) {
-            return true;
+            return Some(answers);
         }
         if Instant::now() >= end {
-            return false;
+            return None;
         }
         sleep(POLL_EVERY).await;
     }

@@ -70,7 +70,7 @@ impl Upgrader {
     pub(super) async fn vouching(&self, servers: &[Server]) -> Result<Vouching, Failure> {
         let key = self.session.submitter()?.operator.public();
         let answers = self.session.ask().await;
-        // Without an answer the upgrade stops anyway, and says why.
+        // The upgrade waits for answers by itself, and says why it stops without them.
         let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Announce) };
         Vouching::of(state, &key, &digests(servers.iter().map(|server| &*server.program)))
     }

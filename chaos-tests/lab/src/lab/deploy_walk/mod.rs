@@ -325,6 +325,7 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
         let options = ["--upgrade", "--yes", "--uplink", "eth0", "--ssh", &hosts.ssh, "--out", &out];
         operator.stead(&[&["deploy", server, "--program", &first], &options[..]].concat())
     };
+    drop_answers_for_a_while(&hosts)?;
     let (unknown, witness) = (upgrade("x=w")?, upgrade("w")?);
     ensure!(text(&unknown.stderr).contains("the mesh has no server x"), "{unknown:?}");
     ensure!(witness.status.success(), "{witness:?}");
@@ -338,6 +339,17 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     }
     upgrade_as_caretaker(&hosts)?;
     Ok(Upgraded { took, outage, broken })
+}
+
+/// The operator hears no agent for longer than two questions take. SSH still works.
+fn drop_answers_for_a_while(hosts: &Hosts) -> anyhow::Result<()> {
+    let rules = "table inet deaf {
+        set dropped { type inet_proto; flags timeout; elements = { udp timeout 8s }; }
+        chain input { type filter hook input priority 0; meta l4proto @dropped drop; }
+    }";
+    let status = hosts.lab.namespace(LabHost::Visitor)?.run(|| Command::new("nft").arg(rules).status())??;
+    ensure!(status.success(), "nft refused the rules");
+    Ok(())
 }
 
 /// A caretaker has only a context and a key. The program that they install is reported until an admin accepts it.
