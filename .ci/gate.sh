@@ -7,8 +7,9 @@
 # commit means that the tree had other changes: such a row proves nothing.
 
 # It is committed, so that another checkout can go on. A commit of records alone changes nothing that was tested.
+# docs/testing.md has the sums of the ledger, and changes with it.
 readonly record=chaos-tests/gate.csv
-readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv")
+readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv" ":!docs/testing.md")
 readonly side_by_side_max=2
 readonly logs=${CARGO_TARGET_DIR:-target}/gate
 
@@ -24,7 +25,7 @@ last_release() {
 tested_commit() {
     local commit changes
     commit=$(git rev-list -1 HEAD -- "${all_but_records[@]}") || return
-    changes=$(git status --porcelain -- "${all_but_records[@]}") || return
+    changes=$(git --no-optional-locks status --porcelain -- "${all_but_records[@]}") || return
     echo "$commit${changes:++}"
 }
 
