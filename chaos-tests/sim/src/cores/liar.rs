@@ -7,7 +7,7 @@
 //! No honest server may be isolated, put into quarantine or taken for restored. Afterwards the others have a leader and a holder.
 //!
 //! Deliberately absent: a forged promise of a lease, which can give two holders, and lies about the database's log. Both are limits
-//! in docs/security.md.
+//! in docs/security.md. So is a liar that is one of two voters, and keeps the third out: such a run ends without the healing.
 
 use super::features::has_domain;
 use super::lies::{Liar, falsified};
@@ -42,6 +42,8 @@ const FAULTS: [Fault; 6] = [
 ];
 /// How long it keeps to one lie.
 const SPELL_NS: u64 = 8_000 * MS;
+/// A third voter that has not returned by then is kept out.
+const KEPT_OUT_NS: u64 = 60_000 * MS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Lie {
@@ -54,7 +56,6 @@ enum Lie {
 }
 
 impl World {
-    /// Everything up to the healing.
     pub(super) fn run_with_liar(&mut self, lasts_ns: u64) {
         self.plan.releases = Releases::NEWEST;
         for node in Vec::from_iter(self.hosts.keys().copied()) {
@@ -77,7 +78,7 @@ impl World {
         self.add_token_server(nodes.iter().copied().rfind(|other| *other != node));
         self.checker.lies(node);
         self.liars.insert(node);
-        self.liar = Some(Liar { node, seed: None, previous: None, has_held: self.holder() == Some(node) });
+        self.liar = Some(Liar::new(node, self.holder() == Some(node)));
         self.withhold_takeover();
 
         let seed = self.rng.bits();
@@ -86,6 +87,9 @@ impl World {
         self.run_faults(self.now + lasts_ns);
         self.repair_all();
         self.isolate_liar(node);
+        if self.state.is_isolated(node) {
+            self.heal();
+        }
     }
 
     /// An honest server floods for some seconds. That costs it only a quarantine, which one command ends.
@@ -150,11 +154,17 @@ impl World {
 
     /// If it keeps the command out of the log, the operator switches it off first.
     fn isolate_liar(&mut self, node: NodeId) {
-        let mut begun = self.now;
+        let (mut begun, gives_up) = (self.now, self.now + KEPT_OUT_NS);
         self.until("isolates_liar", |world| {
             // One of two voters cannot be isolated, and can keep a third one out. That takes `stead recover`.
             if world.voters.len() < 3 {
                 (world.liar, begun) = (None, world.now);
+                if world.now > gives_up {
+                    world.checker.log_step(|| {
+                        "the liar keeps the third voter out: the mesh needs `stead recover`".into()
+                    });
+                    return Ok(());
+                }
             }
             if world.now > begun + 30_000 * MS {
                 world.stop(node, Stop::PowerLoss);
@@ -261,6 +271,19 @@ impl World {
 
     pub(super) fn note_lease(&mut self, node: NodeId) {
         self.liar.iter_mut().for_each(|liar| liar.has_held |= liar.node == node);
+    }
+
+    /// The lease is the liar's once a majority has agreed. The token server may know that before the liar does.
+    pub(super) fn note_agreement(&mut self, from: NodeId, to: NodeId, bytes: &[u8]) {
+        let Some(liar) = self.liar.as_mut().filter(|liar| liar.node == to && !liar.has_held) else { return };
+        if let Ok(Message::Lease(endpoint, lease::Message::Answer { epoch, verdict: Verdict::Agreed, .. })) =
+            Message::decode(bytes)
+        {
+            let agreed = liar.agreed.entry((endpoint, epoch)).or_default();
+            agreed.extend([from, to]);
+            liar.has_held =
+                agreed.intersection(&self.state.config.voters).count() >= self.state.config.majority();
+        }
     }
 
     /// Checks where a token server sends visitors.

@@ -3,9 +3,11 @@
 use crate::rng::Rng;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec;
-use stead_proto::id::NodeId;
+use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::plan::Epoch;
 
 /// Tries, because most changes do not fit their type.
 const ATTEMPTS: usize = 8;
@@ -19,6 +21,14 @@ pub(super) struct Liar {
     pub(super) previous: Option<[u8; 32]>,
     /// Whether it has ever had a majority's lease.
     pub(super) has_held: bool,
+    /// Until then: who has agreed to which of its requests.
+    pub(super) agreed: BTreeMap<(Name, Epoch), BTreeSet<NodeId>>,
+}
+
+impl Liar {
+    pub(super) const fn new(node: NodeId, has_held: bool) -> Self {
+        Self { node, seed: None, previous: None, has_held, agreed: BTreeMap::new() }
+    }
 }
 
 /// The same `seed` tells the same lie about similar values. `None` if no change fits.

@@ -76,7 +76,6 @@ pub fn play(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
 pub fn play_with_liar(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
     let (mut world, begun) = (World::new(seed, step_log), cpu_ms());
     world.run_with_liar(u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX));
-    world.heal();
     Printed { outcome: world.outcome(seed), cpu_ms: cpu_ms().saturating_sub(begun) }
 }
 

@@ -30,6 +30,7 @@ impl Surroundings for World {
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
+        self.note_agreement(from, to, &bytes);
         let bytes = self.shown_datagram(from, bytes);
         self.send_datagram(from, to, bytes);
     }
