@@ -251,6 +251,9 @@ impl World {
         let Some(first) = self.machines.get(&id) else { return Ok(false) };
         let disk = first.disk.clone();
         (machine.disk, machine.seed, machine.lives) = (disk.copy(), first.seed.clone(), 1);
+        // The first machine may have the address of an earlier copy, and the agent tells machines apart by it.
+        let [.., one, two, three, four] = self.time.ms().to_be_bytes();
+        machine.address = [2, 1, one, two, three, four];
         if rng.chance(500_000) {
             self.lose_power(id, rng)?;
         }
