@@ -42,6 +42,12 @@ fn a_holder_without_a_vote_reaches_the_newest_plan_although_another_node_has_ask
 }
 
 #[test]
+fn a_successor_without_a_vote_reaches_the_holder_although_it_is_bound_to_a_candidate() {
+    let ran = world::run(4_289_756_035_807_367_698, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+    assert!(ran.violation.is_none(), "{:?}", ran.violation);
+}
+
+#[test]
 fn two_voter_mode_without_its_rule_makes_two_holders() {
     two_holders_without(Rule::P1);
 }

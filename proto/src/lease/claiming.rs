@@ -213,7 +213,10 @@ impl Lease {
         self.asked = self.asked.max(epoch);
         let message =
             Message::Ask { epoch, config_index: view.config.index, seq: now.as_ns(), length: view.length };
-        match step_down_target {
+        // A non-voter may be bound to a mere candidate, and then does not know the holder.
+        let promise = self.voter.bound(view.me, now).filter(|_| !view.votes());
+        let knows_holder = promise.is_none_or(|promise| promise.epoch.plan < epoch.plan);
+        match step_down_target.filter(|_| knows_holder) {
             Some(to) => out.push(Output::Send { to, message }),
             None => send_all(&recipients(view, None), message, out),
         }
