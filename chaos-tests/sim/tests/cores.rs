@@ -112,6 +112,13 @@ fn a_liar_may_get_the_lease_and_keep_a_third_voter_out() {
     }
 }
 
+#[needs(release_tier)]
+#[test]
+fn a_server_that_was_refused_for_its_copy_joins_again() {
+    stead_proto::sign::mock::switch_on();
+    assert_eq!(play(1_104_323_537, LASTS, StepLog::default()).outcome.violation, None);
+}
+
 #[test]
 fn a_run_follows_from_its_seed_alone() {
     stead_proto::sign::mock::switch_on();

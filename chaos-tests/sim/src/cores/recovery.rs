@@ -46,7 +46,9 @@ impl World {
             let missing: Vec<_> = world.hosts.keys().filter(|node| !world.voters.contains(node)).collect();
             missing.is_empty().then_some(()).ok_or_else(|| format!("{missing:?} do not vote"))
         });
-        if self.injected.faults.contains_key(&Fault::Stop(Stop::Restore)) {
+        // A server that may be an old image or a copy needs more than a bare majority to join (rules P3 and P13).
+        let doubts = [Fault::Stop(Stop::Restore), Fault::Host(HostFault::Copy)];
+        if doubts.iter().any(|fault| self.injected.faults.contains_key(fault)) {
             self.until("comes_back", |world| {
                 let lacks = |host: &&Host| {
                     host.disk.last < host.disk.known()
