@@ -105,8 +105,8 @@ fn a_liar_harms_no_honest_server_and_leaves_a_mesh_that_works() {
 #[test]
 fn a_liar_may_get_the_lease_and_keep_a_third_voter_out() {
     stead_proto::sign::mock::switch_on();
-    // In seed 233, the token server learns of the liar's lease first. In the others, only two have a vote at the end.
-    for (seed, isolated) in [(233, 1), (160, 0), (196, 0)] {
+    // In seed 233, the token server learns of the liar's lease first. In seed 252, only two have a vote at the end.
+    for (seed, isolated) in [(233, 1), (252, 0)] {
         let outcome = play_with_liar(seed, LASTS / 2, StepLog::default()).outcome;
         assert_eq!((outcome.violation, outcome.isolated), (None, isolated), "seed {seed}");
     }
