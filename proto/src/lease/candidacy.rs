@@ -55,6 +55,14 @@ pub(crate) struct Claim {
     pub(crate) step_down: bool,
 }
 
+/// Whom a successor asks to step down.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StepDownTarget {
+    Holder(NodeId),
+    /// A non-voter may be bound to a candidate that asks in vain, and that never releases it. It then does not know the holder.
+    Everybody,
+}
+
 impl Candidacy {
     pub(crate) fn start(now: Instant) -> Self {
         Self {
@@ -215,15 +223,16 @@ impl Candidacy {
         voter: &Voter,
         epoch: Epoch,
         now: Instant,
-    ) -> Option<NodeId> {
+    ) -> Option<StepDownTarget> {
         if view.readiness != Readiness::Ready || view.plan?.intended_holder_at(epoch).is_none() {
             return None;
         }
-        // A non-voter may be bound to a candidate that asks in vain, and that never releases it.
-        let promised =
-            voter.bound(view.me, now).filter(|promise| promise.epoch.plan < epoch.plan || !view.votes());
         let said = self.holder.filter(|&(holder, until)| holder != view.me && now < until);
-        promised.map(|promise| promise.to).or(said.map(|(holder, _)| holder))
+        match voter.bound(view.me, now) {
+            Some(promise) if promise.epoch.plan < epoch.plan => Some(StepDownTarget::Holder(promise.to)),
+            Some(_) if !view.votes() => Some(StepDownTarget::Everybody),
+            Some(_) | None => said.map(|(holder, _)| StepDownTarget::Holder(holder)),
+        }
     }
 
     fn stagger(&self, lease: Span, seats: u32) -> Span {

@@ -3,6 +3,7 @@
 //! **Invariant.** A candidate casts its own vote last, when it opens the gate, so it can vote for others
 //! until it has won.
 
+use super::candidacy::StepDownTarget;
 use super::holding::{HeldLease, recipients, send_all};
 use super::request::{LeaseRequest, Prolongation, Prospect, Refusal};
 use super::{Lease, Message, Output, Refused, RequestId, Verdict, View};
@@ -213,12 +214,9 @@ impl Lease {
         self.asked = self.asked.max(epoch);
         let message =
             Message::Ask { epoch, config_index: view.config.index, seq: now.as_ns(), length: view.length };
-        // A non-voter may be bound to a mere candidate, and then does not know the holder.
-        let promise = self.voter.bound(view.me, now).filter(|_| !view.votes());
-        let knows_holder = promise.is_none_or(|promise| promise.epoch.plan < epoch.plan);
-        match step_down_target.filter(|_| knows_holder) {
-            Some(to) => out.push(Output::Send { to, message }),
-            None => send_all(&recipients(view, None), message, out),
+        match step_down_target {
+            Some(StepDownTarget::Holder(to)) => out.push(Output::Send { to, message }),
+            Some(StepDownTarget::Everybody) | None => send_all(&recipients(view, None), message, out),
         }
         self.open(now, view, out);
     }
