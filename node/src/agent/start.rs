@@ -38,7 +38,7 @@ use super::peers::recovery_notifier::RecoveryNotifier;
 use super::peers::state_sync::accepted_keys;
 use super::peers::{isolation_firewall, peer_addresses, rpc, state_sync};
 use super::start_features::{self, Server};
-use super::start_kernel::{self, Kernel, gate_level};
+use super::start_kernel::{self, Kernel};
 use super::stored::history::HistoryFile;
 use super::stored::machine::META_DEADLINE;
 use super::{Reload, host_shutdown};
@@ -87,7 +87,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (endpoints, driver_thread) = starting.start_endpoints(&mut kernel, &mut tasks).await?;
     let uplink = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
     let another_uplink = link_changes::run(uplink, endpoints.driver.clone(), starting.events.clone());
-    let levels = watch::Sender::new(vec![gate_level(&kernel.seen), unchecked_level()]);
+    let levels = watch::Sender::new([kernel.fixed_levels(), vec![unchecked_level()]].concat());
     let parts = starting.parts(&mut kernel, network, queued_events, endpoints, levels.subscribe())?;
     let agent = assemble(parts, &mut tasks)?;
     let lease_thread = lease_thread.run(agent.event_loop, agent.event_queue)?;
@@ -196,7 +196,7 @@ impl Starting<'_> {
             gate_seen: kernel.seen.clone(),
             uplink: kernel.unusable.clone().map_or(Uplink::ProbeFirst, Uplink::Unusable),
             ready_when: config.ready_when.at_start(replicated.own.incarnation),
-            machine: kernel.uplink.as_ref().map(|uplink| uplink.mac).filter(|mac| *mac != [0; 6]),
+            machine: kernel.machine(),
             driver: endpoints.driver,
             forwarding: endpoints.forwarding,
             prober: endpoints.services,
@@ -222,7 +222,7 @@ impl Starting<'_> {
             states: self.states(),
             events: self.events.clone(),
             dead_man_timer,
-            gate_level: gate_level(&kernel.seen),
+            fixed_levels: kernel.fixed_levels(),
             levels,
         };
         let (thread, ended) = monitor::start(inputs).map_err(AgentError::Threads)?;

@@ -3,6 +3,7 @@
 use super::endpoint::addresses::gated;
 use super::endpoint::link_changes;
 use super::own_node::OwnNode;
+use super::stored::machine::Machine;
 use crate::base::config::Config;
 use crate::features::forwarding::leases::MirroredGate;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
@@ -121,8 +122,31 @@ fn missing_capability(uplink: &str) -> Option<String> {
     })
 }
 
-/// The lease gate's fallback level, for the status.
-pub(super) fn gate_level(seen: &GateSeen) -> FallbackSeen {
+impl Kernel {
+    /// `None` if the machine cannot be identified.
+    pub(super) fn machine(&self) -> Option<Machine> {
+        self.uplink.as_ref().map(|uplink| uplink.mac).filter(|mac| *mac != [0; 6])
+    }
+
+    /// For the status: the fallback levels that stay as they are while the agent runs.
+    pub(super) fn fixed_levels(&self) -> Vec<FallbackSeen> {
+        let mut levels = vec![gate_level(&self.seen)];
+        if self.machine().is_none() {
+            levels.push(FallbackSeen {
+                part: "copy detection".into(),
+                rung: "by connections only".into(),
+                // The operator can give such an uplink no address.
+                best: true,
+                cost: "no MAC address is known, so a copy of this disk may serve beside it. Switch this server off before you boot one"
+                    .into(),
+                remedy: String::new(),
+            });
+        }
+        levels
+    }
+}
+
+fn gate_level(seen: &GateSeen) -> FallbackSeen {
     FallbackSeen {
         part: "lease gate".into(),
         rung: seen.rung.clone(),
@@ -144,5 +168,29 @@ fn level_named(word: &str) -> Option<FallbackLevel> {
         "nft" => Some(FallbackLevel::Nft),
         "lifetime" => Some(FallbackLevel::Lifetime),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_tells_if_a_copy_of_the_disk_would_not_be_recognised() {
+        let limits = |mac| {
+            let kernel = Kernel {
+                gate: None,
+                host_addresses: None,
+                vip: None,
+                uplink: Some(Link { ifindex: 2, name: "venet0".into(), mac, ethernet: false, running: true }),
+                ifindex: Some(2),
+                seen: GateSeen::default(),
+                coarse: false,
+                unusable: None,
+            };
+            String::from_iter(kernel.fixed_levels().into_iter().map(|level| level.cost))
+        };
+        assert!(limits([0; 6]).contains("Switch this server off"));
+        assert_eq!(limits([2, 0, 0, 0, 0, 1]), "");
     }
 }

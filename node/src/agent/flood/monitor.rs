@@ -59,8 +59,8 @@ pub(crate) struct MonitorContext {
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) dead_man_timer: DeadManTimer,
-    /// The lease gate's fallback level, for the status.
-    pub(crate) gate_level: FallbackSeen,
+    /// The fallback levels of other parts, for the status.
+    pub(crate) fixed_levels: Vec<FallbackSeen>,
     pub(crate) levels: watch::Sender<Vec<FallbackSeen>>,
 }
 
@@ -283,7 +283,7 @@ impl MonitorLoop {
     fn tell(&mut self, at: Instant, urgent: bool) {
         self.urgent |= urgent;
         if at.since(self.levels_at) >= LEVELS_EVERY {
-            let mut levels = vec![self.context.gate_level.clone()];
+            let mut levels = self.context.fixed_levels.clone();
             levels.extend(self.sensor_reader.levels());
             levels.extend(self.control.levels());
             levels.extend(bans::level(&self.context.states.borrow(), self.context.me));
