@@ -131,11 +131,12 @@ impl Deployment<'_> {
             Upgrader::open(self.args, self.global, *self.output, existing, &self.directory).await?;
         check_servers(self.args, &self.servers, Some(hash(&upgrader.genesis)))?;
         warn_of_demo(self.args);
+        upgrade::check(&self.servers)?;
         let vouching = upgrader.vouching(&self.servers).await?;
         let question = "This will install the program and restart the agent, on one server at a time.";
         confirm(&format!("{question}{}", vouching.warning()), self.args.yes).await?;
         let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
-        upgrade::run(&mut self.servers, &upgrader.session.access, vouching).await?;
+        upgrade::run(&mut self.servers, &upgrader.session, vouching).await?;
         self.record_destinations(&upgrader.context_file);
         let prepared =
             Preparation { site: file.map(|file| file.site).unwrap_or_default(), ..Preparation::default() };

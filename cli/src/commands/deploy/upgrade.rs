@@ -8,15 +8,13 @@ use super::program::{digests, hash};
 use super::server::Server;
 use super::upgrader::Vouching;
 use crate::agreement::{Agreement, Answers};
-use crate::ask::{MeshAccess, query_all};
-use crate::commands::shared::change::holds_nothing;
+use crate::commands::shared::change::{ask_until, holds_nothing, until_within};
 use crate::commands::shared::moves::{DECIDED_WITHIN, Move};
+use crate::commands::shared::session::Session;
 use crate::exit::Failure;
 use crate::output::note;
 use crate::progress;
-use crate::submit::Submitter;
 use crate::words::now_unix_ms;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use stead_deploy::servers::steps::{self, File};
 use stead_deploy::servers::{PROGRAM_NEW, UNIT_TEXT};
@@ -34,32 +32,40 @@ const HEALTHY_FOR: Duration = Duration::from_secs(2);
 const RESTARTS_MAX: u64 = 3;
 const DRAIN_WITHIN: Duration = Duration::from_secs(20);
 const ORDER_WITHIN: Duration = Duration::from_secs(10);
-const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-pub(crate) async fn run(
-    servers: &mut [Server],
-    access: &MeshAccess,
-    vouching: Vouching,
-) -> Result<(), Failure> {
-    let digests = digests(servers.iter().map(|server| &*server.program));
-    let mut left: Vec<&mut Server> =
-        servers.iter_mut().filter(|server| server.survey.fact("program") != server.program.hash).collect();
-    if let Some(stopped) = left.iter().find(|server| !server.survey.runs_stead()) {
+/// Refuses what no wait would mend.
+pub(super) fn check(servers: &[Server]) -> Result<(), Failure> {
+    let outdated = || servers.iter().filter(|server| is_outdated(server));
+    if let Some(stopped) = outdated().find(|server| !server.survey.runs_stead()) {
         return Err(Failure::Failed(format!(
             "no agent runs on {}: start it first (`stead deploy` without --upgrade)",
             stopped.target.name
         )));
     }
-    if let Some(packaged) = left.iter().find(|server| server.survey.fact("program").is_empty()) {
+    if let Some(packaged) = outdated().find(|server| server.survey.fact("program").is_empty()) {
         return Err(Failure::Failed(format!(
             "stead on {} was installed from a package. Upgrade it there with `apt install ./stead.deb`",
             packaged.target.name
         )));
     }
+    Ok(())
+}
+
+pub(super) fn is_outdated(server: &Server) -> bool {
+    server.survey.fact("program") != server.program.hash
+}
+
+pub(super) async fn run(
+    servers: &mut [Server],
+    session: &Session,
+    vouching: Vouching,
+) -> Result<(), Failure> {
+    let digests = digests(servers.iter().map(|server| &*server.program));
+    let mut left: Vec<&mut Server> = servers.iter_mut().filter(|server| is_outdated(server)).collect();
     let mut announced = false;
     while !left.is_empty() {
-        let answers = ask_majority(access).await?;
+        let answers = ask_majority(session).await?;
         let agreement = Agreement::of(&answers);
         if let Some(unknown) = left.iter().find(|server| id(&agreement, server).is_none()) {
             return Err(Failure::Usage(format!(
@@ -68,21 +74,21 @@ pub(crate) async fn run(
             )));
         }
         if vouching == Vouching::Announce && !std::mem::replace(&mut announced, true) {
-            order(access, Act::ExpectFiles(digests.clone())).await?;
+            order(session, Act::ExpectFiles(digests.clone())).await?;
         }
         let idle = left
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
         let server = left.remove(idle.unwrap_or(0));
-        upgrade_server(server, access, &answers).await?;
+        upgrade_server(server, session, &answers).await?;
     }
     Ok(())
 }
 
 /// A busy server may miss a question, and a restart may have caused an election.
-async fn ask_majority(access: &MeshAccess) -> Result<Answers, Failure> {
-    let asking = until(access, HEALTHY_WITHIN, |agreement| agreement.quorum);
-    progress::during("waiting for a majority of the voters", asking).await.ok_or_else(|| {
+pub(super) async fn ask_majority(session: &Session) -> Result<Answers, Failure> {
+    let what = "waiting for a majority of the voters";
+    ask_until(session, HEALTHY_WITHIN, what, |agreement| agreement.quorum).await.ok_or_else(|| {
         Failure::NoQuorum(
             "less than a majority of the voters answers, so the upgrade stops. `stead status` shows which are missing. \
              The same command goes on with the servers that are left"
@@ -91,7 +97,7 @@ async fn ask_majority(access: &MeshAccess) -> Result<Answers, Failure> {
     })
 }
 
-async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answers) -> Result<(), Failure> {
+async fn upgrade_server(server: &mut Server, session: &Session, answers: &Answers) -> Result<(), Failure> {
     let name = server.target.name.clone();
     let agreement = Agreement::of(answers);
     let node =
@@ -102,12 +108,13 @@ async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answ
             "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
         ));
         for planned in Move::all_from(&agreement, node)? {
-            carry_out(access, &planned).await?;
+            carry_out(session, &planned).await?;
         }
-        drain(access, node, true).await?;
-        let given = until(access, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
-        if given.is_none() {
-            drain(access, node, false).await?;
+        drain(session, node, true).await?;
+        let what = format!("waiting until {name} holds no endpoint");
+        let is_free = |agreement: &Agreement<'_>| agreement.quorum && holds_nothing(agreement, node);
+        if !until_within(session, DRAIN_WITHIN, &what, is_free).await {
+            drain(session, node, false).await?;
             return Err(Failure::Failed(format!(
                 "no other server can take over the endpoints of {name}. Nothing was changed on it"
             )));
@@ -117,13 +124,13 @@ async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answ
     let file = File { path: PROGRAM_NEW, bytes: &program.bytes, hash: &program.hash, mode: "755" };
     let put = steps::upgrade(&server.host, &file, &hash(UNIT_TEXT.as_bytes())).await;
     let well = match &put {
-        Ok(()) => becomes_healthy(access, node, server).await,
+        Ok(()) => becomes_healthy(session, node, server).await,
         Err(_) => false,
     };
     if well {
         server.changed.push("program");
         note(&format!("{name}: upgraded"));
-        return if drains { drain(access, node, false).await } else { Ok(()) };
+        return if drains { drain(session, node, false).await } else { Ok(()) };
     }
     let why = match put {
         Err(error) => error.to_string(),
@@ -135,9 +142,9 @@ async fn upgrade_server(server: &mut Server, access: &MeshAccess, answers: &Answ
     let back = steps::roll_back_binary(&server.host, server.survey.fact("program")).await;
     let back = match back {
         Err(error) => format!("the rollback failed, too: {error}"),
-        Ok(()) if becomes_healthy(access, node, server).await => {
+        Ok(()) if becomes_healthy(session, node, server).await => {
             if drains {
-                drain(access, node, false).await?;
+                drain(session, node, false).await?;
             }
             format!("{name} runs the old program again, and is healthy")
         }
@@ -158,31 +165,27 @@ fn restarts_in_place(agreement: &Agreement<'_>, node: NodeId) -> bool {
     })
 }
 
-async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
-    order(access, Act::Drain { node, drained }).await.map(drop)
+async fn drain(session: &Session, node: NodeId, drained: bool) -> Result<(), Failure> {
+    order(session, Act::Drain { node, drained }).await.map(drop)
 }
 
-async fn carry_out(access: &MeshAccess, planned: &Move) -> Result<(), Failure> {
-    let index = order(access, planned.act()).await?;
-    until(access, DECIDED_WITHIN, |agreement| planned.outcome(agreement, index).is_some()).await;
-    planned.result_of(planned.outcome(&Agreement::of(&query_all(access, ASK_WITHIN).await), index))
+async fn carry_out(session: &Session, planned: &Move) -> Result<(), Failure> {
+    let index = order(session, planned.act()).await?;
+    let is_decided = |agreement: &Agreement<'_>| planned.outcome(agreement, index).is_some();
+    let answers = ask_until(session, DECIDED_WITHIN, "waiting for the move", is_decided).await;
+    planned.result_of(answers.and_then(|answers| planned.outcome(&Agreement::of(&answers), index)))
 }
 
 /// Returns its log index.
-async fn order(access: &MeshAccess, act: Act) -> Result<Option<u64>, Failure> {
-    let MeshAccess::Network { context, operator } = access else {
-        return Err(Failure::Usage("changes need an operator key".into()));
-    };
-    let under_way = AtomicBool::new(false);
-    let submitter = Submitter { access, cluster: context.cluster, operator, under_way: &under_way };
-    let answers = query_all(access, ASK_WITHIN).await;
-    let ordered = submitter.submit(act, &answers, now_unix_ms(), ORDER_WITHIN).await;
+async fn order(session: &Session, act: Act) -> Result<Option<u64>, Failure> {
+    let answers = ask_majority(session).await?;
+    let ordered = session.submitter()?.submit(act, &answers, now_unix_ms(), ORDER_WITHIN).await;
     ordered.map(|committed| committed.index).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 /// Waits until a server is healthy and agrees with the majority for [`HEALTHY_FOR`]. Gives up early on a crash
 /// loop.
-async fn becomes_healthy(access: &MeshAccess, node: NodeId, server: &Server) -> bool {
+async fn becomes_healthy(session: &Session, node: NodeId, server: &Server) -> bool {
     let (end, mut since) = (Instant::now() + HEALTHY_WITHIN, None);
     let agrees = |agreement: &Agreement<'_>| {
         let unwell =
@@ -193,7 +196,7 @@ async fn becomes_healthy(access: &MeshAccess, node: NodeId, server: &Server) -> 
     };
     let look = async {
         while Instant::now() < end {
-            let answers = query_all(access, ASK_WITHIN).await;
+            let answers = session.ask_again().await;
             if !agrees(&Agreement::of(&answers)) {
                 since = None;
                 if steps::restarts(&server.host).await >= RESTARTS_MAX {
@@ -207,25 +210,6 @@ async fn becomes_healthy(access: &MeshAccess, node: NodeId, server: &Server) -> 
         false
     };
     progress::during(&format!("waiting until {} is healthy", server.target.name), look).await
-}
-
-/// The first answers for which `holds` is true.
-async fn until(
-    access: &MeshAccess,
-    within: Duration,
-    holds: impl Fn(&Agreement<'_>) -> bool,
-) -> Option<Answers> {
-    let end = Instant::now() + within;
-    loop {
-        let answers = query_all(access, ASK_WITHIN).await;
-        if holds(&Agreement::of(&answers)) {
-            return Some(answers);
-        }
-        if Instant::now() >= end {
-            return None;
-        }
-        sleep(POLL_EVERY).await;
-    }
 }
 
 fn id(agreement: &Agreement<'_>, server: &Server) -> Option<NodeId> {

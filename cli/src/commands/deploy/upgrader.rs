@@ -7,6 +7,7 @@ use super::args::DeployArgs;
 use super::program::digests;
 use super::server::Server;
 use super::targets::{ExistingMesh, context_file};
+use super::upgrade::{ask_majority, is_outdated};
 use crate::agreement::Agreement;
 use crate::commands::admit;
 use crate::commands::shared::session::{Global, Session};
@@ -69,9 +70,11 @@ impl Upgrader {
     /// Fails if this operator may not upgrade.
     pub(super) async fn vouching(&self, servers: &[Server]) -> Result<Vouching, Failure> {
         let key = self.session.submitter()?.operator.public();
-        let answers = self.session.ask().await;
-        // The upgrade waits for answers by itself, and says why it stops without them.
-        let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Announce) };
+        let mut answers = self.session.ask().await;
+        if !Agreement::of(&answers).quorum && servers.iter().any(is_outdated) {
+            answers = ask_majority(&self.session).await?;
+        }
+        let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Unneeded) };
         Vouching::of(state, &key, &digests(servers.iter().map(|server| &*server.program)))
     }
 

@@ -106,8 +106,7 @@ pub(super) async fn wait(
     let waiting = format!("waiting until {what}");
     let (mut rest, mut advice) = (within, String::new());
     while !rest.is_zero() {
-        let is_done = |mesh: &Agreement<'_>| mesh.state().is_some() && is_so(mesh);
-        if until_within(session, rest.min(EXPLAIN_EVERY), &waiting, is_done).await {
+        if until_within(session, rest.min(EXPLAIN_EVERY), &waiting, &is_so).await {
             return Ok(());
         }
         rest = rest.saturating_sub(EXPLAIN_EVERY);

@@ -112,18 +112,49 @@ pub(crate) async fn until(session: &Session, what: &str, is_so: impl Fn(&Agreeme
     until_within(session, session.order_within(), what, is_so).await
 }
 
-/// Polls all nodes until the condition holds. Returns `false` on timeout.
+/// Polls all nodes until the condition holds. Returns `false` on timeout. A round without answers proves nothing, so it does not count.
 pub(crate) async fn until_within(
     session: &Session,
     within: Duration,
     what: &str,
     is_so: impl Fn(&Agreement<'_>) -> bool,
 ) -> bool {
+    ask_until(session, within, what, is_so).await.is_some()
+}
+
+/// Like [`until_within`], but returns the answers for which the condition holds.
+pub(crate) async fn ask_until(
+    session: &Session,
+    within: Duration,
+    what: &str,
+    is_so: impl Fn(&Agreement<'_>) -> bool,
+) -> Option<Answers> {
     let begun = Instant::now();
     let asking = async {
-        while !is_so(&Agreement::of(&session.ask_again().await)) {
+        loop {
+            let answers = session.ask_again().await;
+            let agreement = Agreement::of(&answers);
+            if agreement.state().is_some() && is_so(&agreement) {
+                return answers;
+            }
             sleep((begun.elapsed() / LOOKS_PER_WAIT).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     };
-    timeout(within, progress::during(what, asking)).await.is_ok()
+    timeout(within, progress::during(what, asking)).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ask::MeshAccess;
+    use crate::commands::shared::session::Global;
+    use crate::output::{Color, Output};
+
+    #[tokio::test]
+    async fn silence_does_not_show_that_a_server_holds_nothing() {
+        let global = Global { json: true, context: None, color: Color::Never, timeout: None };
+        let session = Session::with(MeshAccess::Socket("/nonexistent".into()), Output::json(), &global);
+        let is_free = |agreement: &Agreement<'_>| holds_nothing(agreement, NodeId(1));
+        assert!(!until_within(&session, Duration::from_millis(200), "waiting", is_free).await);
+    }
 }

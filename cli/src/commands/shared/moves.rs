@@ -1,6 +1,6 @@
 //! Planned moves of a site with files. One that would leave changes behind is refused, or called off by the holder.
 
-use super::change::{order, until, until_within};
+use super::change::{ask_until, order, until};
 use super::session::Session;
 use crate::agreement::Agreement;
 use crate::exit::Failure;
@@ -99,14 +99,9 @@ impl Move {
             if has_files { session.timeout().unwrap_or(DECIDED_WITHIN) } else { session.order_within() };
         let to = state.map(|state| state.name_of(self.to)).unwrap_or_default();
         let what = format!("waiting until {to} serves {}", self.endpoint);
-        let outcome = std::sync::Mutex::new(None);
-        let has_ended = |agreement: &Agreement<'_>| {
-            let Ok(mut outcome) = outcome.lock() else { return true };
-            *outcome = self.outcome(agreement, order);
-            outcome.is_some()
-        };
-        until_within(session, within, &what, has_ended).await;
-        outcome.into_inner().ok().flatten()
+        let has_ended = |agreement: &Agreement<'_>| self.outcome(agreement, order).is_some();
+        let answers = ask_until(session, within, &what, has_ended).await?;
+        self.outcome(&Agreement::of(&answers), order)
     }
 
     /// A move counts as called off once the log names the holder again, so that the next command finds all in order.
