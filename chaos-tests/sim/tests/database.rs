@@ -34,11 +34,22 @@ fn no_acknowledged_commit_is_lost_without_the_relay() {
 /// Each of them fails if the model leaves out what a driver does, or includes what the manual names as a limit.
 #[test]
 fn seeds_at_the_edge_of_the_model_pass() {
-    assert_eq!(search([620], Engine::Postgres, Rules::SOUND).err(), None);
     assert_eq!(search([12_225], Engine::MariaDb, Rules::SOUND).err(), None);
-    for (seed, engine) in [(249, Engine::Postgres), (33, Engine::MariaDb), (2_562, Engine::MariaDb)] {
-        assert_eq!(without_relay(seed, engine, None), None, "{engine:?}, seed {seed}");
+    for seed in [33, 2_562] {
+        assert_eq!(without_relay(seed, Engine::MariaDb, None), None, "seed {seed}");
     }
+}
+
+#[test]
+fn an_image_from_a_promotion_loses_commits_only_without_its_guard() {
+    for (seed, run) in [
+        (620, provoke(620, Engine::Postgres, Defect::PromotesUnguarded)),
+        (249, without_relay(249, Engine::Postgres, Some(Defect::PromotesUnguarded))),
+    ] {
+        assert!(run.is_some_and(|why| !why.starts_with("no recovery")), "seed {seed}");
+    }
+    assert_eq!(search([620], Engine::Postgres, Rules::SOUND).err(), None);
+    assert_eq!(without_relay(249, Engine::Postgres, None), None);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A real PostgreSQL: adoption, failover, and what an operator may do to it. `cargo lab data` runs all faults.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -34,6 +35,7 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
         a_switchover_lets_a_transaction_end(lab)?;
         restarts_of_agents_cut_no_session(lab)?;
         a_report_on_the_copy_does_not_delay_its_promotion(lab)?;
+        an_image_from_a_promotion_does_not_start_writable(lab)?;
         a_copy_cannot_run_programs_on_the_primary(lab)
     });
 }
@@ -49,7 +51,8 @@ fn a_database_in_a_container_fails_over_and_is_backed_up() {
             play(lab, &checker, &[fault], Second::After(Duration::ZERO))?;
         }
         checker.finish(lab)?;
-        lab.prove_backup()
+        lab.prove_backup()?;
+        an_image_from_a_promotion_does_not_start_writable(lab)
     });
 }
 
@@ -276,6 +279,31 @@ fn a_report_on_the_copy_does_not_delay_its_promotion(lab: &mut DatabaseLab) -> a
     // PostgreSQL ends such a report by itself after 30 s.
     ensure!(begun.elapsed() < Duration::from_secs(20) && !report.wait()?.success());
     Ok(())
+}
+
+/// PostgreSQL runs `recovery_end_command` just after it has deleted `standby.signal`.
+fn an_image_from_a_promotion_does_not_start_writable(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    let [_, copy] = lab.until_protected()?;
+    lab.sql(copy, "alter system set recovery_end_command = 'cp -a . ../image'")?;
+    lab.sql(copy, "select pg_reload_conf()")?;
+    lab.move_to(copy)?;
+    lab.sql(copy, "alter system reset recovery_end_command")?;
+    let start = "cd /run/database/image; rm postmaster.pid; postgres --single -D . postgres";
+    let started = lab.server(copy)?.shell(start);
+    ensure!(
+        started.as_ref().is_err_and(|error| error.to_string().contains("restore_command")),
+        "{started:?}"
+    );
+
+    // A power cut at that moment leaves the same file, and the agent must get past it.
+    let data = lab.server(copy)?.disk().join("main");
+    let is_guarded = || data.join("recovery.signal").exists();
+    ensure!(!is_guarded());
+    lab.server(copy)?.kill()?;
+    fs::rename(data.join("standby.signal"), data.join("recovery.signal"))?;
+    lab.server(copy)?.boot()?;
+    lab.until("the agent starts the database", |_| Ok((!is_guarded()).then_some(())))?;
+    lab.until_protected().map(drop)
 }
 
 fn a_copy_cannot_run_programs_on_the_primary(lab: &mut DatabaseLab) -> anyhow::Result<()> {

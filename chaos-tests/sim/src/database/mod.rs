@@ -29,6 +29,8 @@ pub struct Totals {
 pub enum Defect {
     /// A primary that has crashed goes on by itself: it lacks `standby.signal`, or MariaDB's `read_only`.
     StartsWritable,
+    /// An image from just after a promotion starts writable, because PostgreSQL has deleted `standby.signal`.
+    PromotesUnguarded,
     /// Commits stop waiting for a silent copy, as MariaDB's do by default.
     WaitTimesOut,
     /// A copy is made anew in its place, where it counts although it is incomplete.

@@ -24,6 +24,8 @@ pub(super) struct Disk {
     pub(super) wal: Vec<(u32, u64)>,
     pub(super) marker: Option<Marker>,
     pub(super) starts_read_only: bool,
+    /// From a promotion until the next marker, it would rather not start than start writable.
+    pub(super) is_guarded: bool,
     pub(super) awaited: Option<Awaited>,
     pub(super) is_damaged: bool,
     /// How many of the last records a restart discards.
@@ -120,6 +122,7 @@ impl Postgres {
         self.process = match &self.disk {
             None => Process::Stopped,
             Some(disk) if disk.starts_read_only => Process::Standby { is_streaming: false },
+            Some(disk) if disk.is_guarded => Process::Stopped,
             Some(_) => Process::Primary(Primary { is_checkpointed: true, ..Primary::default() }),
         };
     }

@@ -94,6 +94,7 @@ impl<'t> World<'t> {
             wal,
             marker: None,
             starts_read_only: false,
+            is_guarded: false,
             awaited,
             is_damaged: false,
             unapplied: 0,
@@ -211,8 +212,7 @@ impl<'t> World<'t> {
             && self.engine == Engine::MariaDb
             && record.primary == host.id
             && record.previous.is_some();
-        // An image from the moment of a promotion lacks `standby.signal`.
-        let is_covered = |image: &Disk| image.position() < record.floor && image.starts_read_only;
+        let is_covered = |image: &Disk| image.position() < record.floor;
         if self.was_restored || is_given_back || !host.image.as_ref().is_some_and(is_covered) {
             return;
         }
@@ -305,15 +305,16 @@ impl<'t> World<'t> {
         let postgres = &mut self.hosts[at].postgres;
         match (action, &mut postgres.process, &mut postgres.disk) {
             (Action::Start, _, Some(disk)) => {
-                disk.starts_read_only = true;
+                (disk.starts_read_only, disk.is_guarded) = (true, false);
                 postgres.start();
             }
             (Action::Stop | Action::Kill, process, _) => *process = Process::Stopped,
             (Action::Mark(marker), _, Some(disk)) => {
-                (disk.marker, disk.starts_read_only) = (Some(*marker), true)
+                (disk.marker, disk.starts_read_only, disk.is_guarded) = (Some(*marker), true, false);
             }
             (Action::Promote(marker), process @ Process::Standby { .. }, Some(disk)) => {
                 (disk.marker, disk.awaited, disk.unapplied) = (Some(*marker), Some(Awaited::NOBODY), 0);
+                disk.is_guarded = self.defect != Some(Defect::PromotesUnguarded);
                 if !is_interrupted {
                     self.numbers += 1;
                     disk.wal.push((disk.position().timeline + 1, self.numbers));

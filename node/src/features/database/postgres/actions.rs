@@ -33,7 +33,7 @@ impl Postgres {
             }
             Action::Kill => self.kill().await,
             Action::Configure => self.configure().await,
-            Action::Mark(marker) => self.mark(*marker).await,
+            Action::Mark(marker) => self.mark(*marker, &[scripts::MARK, scripts::END_GUARD].concat()).await,
             Action::Promote(marker) => self.promote(*marker).await,
             Action::Checkpoint => self.query("checkpoint", SLOW).await.map(drop),
             Action::SetSlots { add, keep } => {
@@ -154,15 +154,15 @@ impl Postgres {
     }
 
     /// Visitors may be waiting, and the session's `psql` runs a script sooner than Docker would. If that fails, a second try tells why.
-    async fn mark(&mut self, marker: Marker) -> Result<(), Error> {
+    async fn mark(&mut self, marker: Marker, script: &str) -> Result<(), Error> {
         let text = self.directory.marker_text(marker);
         if self.directory.container.is_some() && self.session.is_some() {
-            let commands = scripts::for_psql(scripts::MARK, &self.directory.inner_paths(), &text);
+            let commands = scripts::for_psql(script, &self.directory.inner_paths(), &text);
             if self.query(&commands, QUICK).await.is_ok_and(|answer| answer == scripts::DONE) {
                 return Ok(());
             }
         }
-        self.run(scripts::MARK, &text).await
+        self.run(script, &text).await
     }
 
     /// The setting may be the one that was copied from the old primary.
@@ -171,7 +171,7 @@ impl Postgres {
         let earlier = self.directory.marker().filter(|before| before.epoch < marker.epoch);
         let is_restart = earlier.is_some_and(|before| before.primary == marker.primary);
         let end_sessions = if is_restart { "" } else { sql::END_SESSIONS };
-        self.mark(marker).await?;
+        self.mark(marker, &[scripts::GUARD, scripts::MARK].concat()).await?;
         self.set_names("").await?;
         self.query(&format!("{end_sessions}; select pg_promote(false)"), QUICK).await?;
         self.until_true("select not pg_is_in_recovery()", SLOW).await

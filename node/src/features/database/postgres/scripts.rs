@@ -31,7 +31,16 @@ pub(super) const ALLOW_COPIES: &str = r#"
 rule="host replication +stead_copy $TEXT/32 scram-sha-256 # stead"
 grep -qxF "$rule" "$DATA/pg_hba.conf" || { printf '\n%s\n' "$rule" >> "$DATA/pg_hba.conf"; sync -d "$DATA/pg_hba.conf"; }"#;
 
-pub(super) const START_READ_ONLY: &str = r#"touch "$DATA/standby.signal"; sync -d "$DATA""#;
+pub(super) const START_READ_ONLY: &str =
+    r#"touch "$DATA/standby.signal"; sync -d "$DATA"; rm -f "$DATA/recovery.signal""#;
+
+/// Comes before [`MARK`] at a promotion, which deletes `standby.signal`. With only this file and no `restore_command`, PostgreSQL refuses
+/// to start. So a disk image from that moment does not start writable.
+pub(super) const GUARD: &str = r#"touch "$DATA/recovery.signal""#;
+
+/// Comes after any other [`MARK`].
+pub(super) const END_GUARD: &str = r#"
+rm -f recovery.signal"#;
 
 /// The signal file comes first: without it, a copy with a foreign marker looks as if it was promoted by hand.
 pub(super) const MARK: &str = r#"
@@ -123,7 +132,7 @@ sync -d ."#;
 
 pub(super) const RELEASE: &str = r#"
 ! grep -qs ' # stead$' "$DATA/pg_hba.conf" || sed -i '/ # stead$/d' "$DATA/pg_hba.conf"
-rm -f "$DATA/standby.signal" "$SIDE/password"
+rm -f "$DATA/recovery.signal" "$DATA/standby.signal" "$SIDE/password"
 sync -d "$DATA""#;
 
 /// This and the next print `$TEXT` and a tar archive. They change nothing, and take no lock.
