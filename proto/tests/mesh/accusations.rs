@@ -11,7 +11,7 @@ use stead_proto::order::Act;
 use stead_proto::roster::Role;
 
 use crate::isolation::others;
-use crate::stalled_leader::give_order;
+use crate::stalled_leader::{give_order, until_led};
 use crate::world::{World, key, settled};
 
 fn flooding() -> TrafficSeen {
@@ -203,6 +203,28 @@ fn demoted(world: &World, node: u64) -> Vec<NodeId> {
     let now = stead_proto::mesh::Now { at: world.now, unix_ms: 0 };
     let status = world.nodes[&NodeId(node)].mesh.as_ref().unwrap().status(now, "");
     status.cases.iter().filter(|case| case.demoted).map(|case| case.subject).collect()
+}
+
+#[test]
+fn a_demoted_voter_gives_up_a_stalled_leader_for_one_that_stalled_earlier() {
+    let (mut world, _) = settled(3);
+    let first = world.leader.unwrap();
+    let followers = others(&world, first);
+    give_order(&mut world, &followers);
+    until_led(&mut world, first, 8_000).expect("a second leader");
+    let second = world.leader.unwrap();
+    let third = followers.into_iter().find(|node| *node != second).unwrap();
+    for by in [first.0, second.0] {
+        let words = Accusation { sanction: Sanction::Demote, ..against(&world, third.0, by) };
+        say(&mut world, by, &words, by);
+    }
+    world.run_ms(1_000);
+    assert_eq!(demoted(&world, third.0), [third]);
+
+    give_order(&mut world, &[first, third]);
+
+    until_led(&mut world, second, 8_000).expect("a third leader");
+    assert_eq!(world.leader, Some(first));
 }
 
 /// Two of five may be demoted. After two others are isolated, that would leave only one node that may lead.

@@ -28,7 +28,7 @@ pub(crate) fn give_order(world: &mut World, nodes: &[NodeId]) {
 }
 
 /// Milliseconds until a node other than `not` leads.
-fn until_led(world: &mut World, not: NodeId, within_ms: u64) -> Option<u64> {
+pub(crate) fn until_led(world: &mut World, not: NodeId, within_ms: u64) -> Option<u64> {
     let begun = world.now;
     while world.now.since(begun).as_ms() < within_ms {
         if world.leader.is_some_and(|leader| leader != not) {

@@ -164,6 +164,10 @@ impl StalledLeaders {
     /// Rejects `leader`. With more than `most` rejections no node might be electable, so the oldest one ends.
     fn reject(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
         Mark::LeaderRejected.hit();
+        // Such a rejection would end at once, and so be doubled in each round of the loop.
+        if most == 0 {
+            return;
+        }
         let before = self.rejections.get(&leader);
         let span = before.map_or(LEADER_REJECTED_FOR, |before| {
             Span::from_ns(before.span.as_ns().saturating_mul(2).min(LEADER_REJECTED_FOR_MAX.as_ns()))
@@ -181,13 +185,15 @@ impl Mesh {
     /// Whether `node` is rejected as leader: it is isolated, demoted or stalled, or it is this node and is
     /// transferring leadership or cannot write to its disk.
     pub(crate) fn is_rejected_as_leader(&self, now: Instant, node: NodeId) -> bool {
+        self.is_unfit_to_lead(now, node) || self.stalled_leaders.rejects_as_stalled(now, node)
+    }
+
+    /// Whether `node` is rejected for another reason than a stall.
+    fn is_unfit_to_lead(&self, now: Instant, node: NodeId) -> bool {
         let stores_nothing = || self.health.stores_nothing();
         let steps_down = node == self.me && (self.leader_transfer.has_stepped_down(now) || stores_nothing());
         let is_out = self.sanctions.isolated().contains(&node);
-        is_out
-            || steps_down
-            || self.stalled_leaders.rejects_as_demoted(now, node)
-            || self.stalled_leaders.rejects_as_stalled(now, node)
+        is_out || steps_down || self.stalled_leaders.rejects_as_demoted(now, node)
     }
 
     /// The leader, if it is still heard. Raft keeps naming the last leader until this node votes for another,
@@ -226,10 +232,11 @@ impl Mesh {
     }
 
     /// Whether another node could be elected. If not, the voters that `leader` needs for its majority would
-    /// reject it in turns, each for a stall that the other caused.
+    /// reject it in turns, each for a stall that the other caused. A node that has stalled earlier counts, because
+    /// a new rejection may end that one.
     fn is_replaceable(&self, now: Instant, leader: NodeId) -> bool {
         let others = self.state.config.voters.iter().filter(|voter| **voter != leader);
-        let mut may_lead = others.filter(|voter| !self.is_rejected_as_leader(now, **voter));
+        let mut may_lead = others.filter(|voter| !self.is_unfit_to_lead(now, **voter));
         may_lead.any(|voter| *voter == self.me || self.hears(now, *voter))
     }
 
@@ -315,6 +322,16 @@ mod tests {
             stalled_leaders.end_futile_rejections(then, leader);
             assert_eq!(stalled_leaders.rejects_as_stalled(then, bad), rejected, "{leader:?}");
         }
+    }
+
+    #[test]
+    fn stalls_with_two_voters_do_not_prolong_a_later_rejection() {
+        let (bad, mut stalled_leaders) = (NodeId(2), StalledLeaders::default());
+        for most in [0, 0, 0, 1] {
+            stalled_leaders.reject(Instant::ZERO, bad, Wait::Plan, most);
+            assert_eq!(stalled_leaders.rejects_as_stalled(Instant::ZERO, bad), most > 0);
+        }
+        assert!(!stalled_leaders.rejects_as_stalled(Instant::ZERO.after(LEADER_REJECTED_FOR), bad));
     }
 
     #[test]
