@@ -32,6 +32,10 @@ impl Server {
         }
     }
 
+    pub(super) fn is_outdated(&self) -> bool {
+        self.survey.fact("program") != self.program.hash
+    }
+
     pub(super) fn machine(&self) -> Machine {
         let Target { name, role, .. } = &self.target;
         Machine { name: name.clone(), role: *role, architecture: self.survey.fact("machine").into() }

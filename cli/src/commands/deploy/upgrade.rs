@@ -6,7 +6,7 @@
 
 use super::program::{digests, hash};
 use super::server::Server;
-use super::upgrader::Vouching;
+use super::upgrader::{Vouching, ask_majority};
 use crate::agreement::{Agreement, Answers};
 use crate::commands::shared::change::{ask_until, holds_nothing, until_within};
 use crate::commands::shared::moves::{DECIDED_WITHIN, Move};
@@ -36,7 +36,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Refuses what no wait would mend.
 pub(super) fn check(servers: &[Server]) -> Result<(), Failure> {
-    let outdated = || servers.iter().filter(|server| is_outdated(server));
+    let outdated = || servers.iter().filter(|server| server.is_outdated());
     if let Some(stopped) = outdated().find(|server| !server.survey.runs_stead()) {
         return Err(Failure::Failed(format!(
             "no agent runs on {}: start it first (`stead deploy` without --upgrade)",
@@ -52,17 +52,13 @@ pub(super) fn check(servers: &[Server]) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn is_outdated(server: &Server) -> bool {
-    server.survey.fact("program") != server.program.hash
-}
-
 pub(super) async fn run(
     servers: &mut [Server],
     session: &Session,
     vouching: Vouching,
 ) -> Result<(), Failure> {
     let digests = digests(servers.iter().map(|server| &*server.program));
-    let mut left: Vec<&mut Server> = servers.iter_mut().filter(|server| is_outdated(server)).collect();
+    let mut left: Vec<&mut Server> = servers.iter_mut().filter(|server| server.is_outdated()).collect();
     let mut announced = false;
     while !left.is_empty() {
         let answers = ask_majority(session).await?;
@@ -83,18 +79,6 @@ pub(super) async fn run(
         upgrade_server(server, session, &answers).await?;
     }
     Ok(())
-}
-
-/// A busy server may miss a question, and a restart may have caused an election.
-pub(super) async fn ask_majority(session: &Session) -> Result<Answers, Failure> {
-    let what = "waiting for a majority of the voters";
-    ask_until(session, HEALTHY_WITHIN, what, |agreement| agreement.quorum).await.ok_or_else(|| {
-        Failure::NoQuorum(
-            "less than a majority of the voters answers, so the upgrade stops. `stead status` shows which are missing. \
-             The same command goes on with the servers that are left"
-                .into(),
-        )
-    })
 }
 
 async fn upgrade_server(server: &mut Server, session: &Session, answers: &Answers) -> Result<(), Failure> {

@@ -7,16 +7,19 @@ use super::args::DeployArgs;
 use super::program::digests;
 use super::server::Server;
 use super::targets::{ExistingMesh, context_file};
-use super::upgrade::{ask_majority, is_outdated};
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::commands::admit;
+use crate::commands::shared::change::ask_until;
 use crate::commands::shared::session::{Global, Session};
 use crate::exit::Failure;
 use crate::output::Output;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use stead_proto::id::{ClusterId, Digest, PublicKey};
 use stead_proto::roster::OperatorRole;
 use stead_proto::state::State;
+
+const MAJORITY_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) struct Upgrader {
     pub(super) session: Session,
@@ -71,7 +74,7 @@ impl Upgrader {
     pub(super) async fn vouching(&self, servers: &[Server]) -> Result<Vouching, Failure> {
         let key = self.session.submitter()?.operator.public();
         let mut answers = self.session.ask().await;
-        if !Agreement::of(&answers).quorum && servers.iter().any(is_outdated) {
+        if !Agreement::of(&answers).quorum && servers.iter().any(Server::is_outdated) {
             answers = ask_majority(&self.session).await?;
         }
         let Some(state) = Agreement::of(&answers).state() else { return Ok(Vouching::Unneeded) };
@@ -125,6 +128,18 @@ impl Vouching {
             Some(OperatorRole::Caretaker) => Ok(if is_trusted { Self::Unneeded } else { Self::LeftToAdmin }),
         }
     }
+}
+
+/// A busy server may miss a question, and a restart may have caused an election.
+pub(super) async fn ask_majority(session: &Session) -> Result<Answers, Failure> {
+    let what = "waiting for a majority of the voters";
+    ask_until(session, MAJORITY_WITHIN, what, |agreement| agreement.quorum).await.ok_or_else(|| {
+        Failure::NoQuorum(
+            "less than a majority of the voters answers, so the upgrade stops. `stead status` shows which are missing. \
+             The same command goes on with the servers that are left"
+                .into(),
+        )
+    })
 }
 
 #[cfg(test)]
