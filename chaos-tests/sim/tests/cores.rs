@@ -119,6 +119,18 @@ fn a_server_that_was_refused_for_its_copy_joins_again() {
     assert_eq!(play(1_104_323_537, LASTS, StepLog::default()).outcome.violation, None);
 }
 
+#[needs(release_tier)]
+#[test]
+fn an_isolation_waits_for_a_change_of_voters() {
+    stead_proto::sign::mock::switch_on();
+    let by_peers = play(1_860_334_854, LASTS, StepLog::default()).outcome;
+    let by_operator = play_with_liar(1_860_334_379, LASTS / 2, StepLog::default()).outcome;
+    assert_eq!(
+        [by_peers, by_operator].map(|outcome| (outcome.violation, outcome.isolated)),
+        [(None, 2), (None, 1)]
+    );
+}
+
 #[test]
 fn a_run_follows_from_its_seed_alone() {
     stead_proto::sign::mock::switch_on();

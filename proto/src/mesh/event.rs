@@ -18,7 +18,7 @@ use crate::history::HistorySample;
 use crate::id::{Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
-use crate::order::Order;
+use crate::order::{Act, Order};
 use crate::outside::{ExternalCheck, ExternalCheckResult};
 use crate::plan::Epoch;
 use crate::report::{NodeFault, ServiceSeen, VerifiedReport};
@@ -200,6 +200,20 @@ pub struct RaftFacts {
     /// Whether a voter change is half done, so that decisions need both the old and the new voters (joint
     /// consensus; Ongaro & Ousterhout 2014, §6). Only a leader can complete it.
     pub joint: bool,
+}
+
+impl RaftFacts {
+    /// Whether Raft has yet to take over the state's voters. It needs a majority of the old ones for that.
+    #[must_use]
+    pub fn is_changing_voters(&self, state: &State) -> bool {
+        self.joint || !(self.voters.is_empty() || self.voters == state.config.voters)
+    }
+
+    /// Whether the leader must hold a command back. The state counts only the new voters when it allows an isolation.
+    #[must_use]
+    pub fn defers(&self, act: &Act, state: &State) -> bool {
+        matches!(act, Act::Isolate { .. }) && self.is_changing_voters(state)
+    }
 }
 
 /// An endpoint that this node serves.

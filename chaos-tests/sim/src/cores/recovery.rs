@@ -243,12 +243,14 @@ impl World {
         let followers: Vec<(NodeId, NodeId)> =
             self.hosts.values().filter_map(|host| Some((host.id, host.elector()?.leader?))).collect();
         let (asked, leader) = self.rng.pick(&followers);
+        let proposes = self.hosts.get(&leader).is_some_and(|host| {
+            !host.faults.censors
+                && host.agent.as_ref().is_some_and(|agent| !agent.told.defers(&act, &self.state))
+        });
         let signed = self.sign(operator(), act);
         let done = self
             .leader()
-            .filter(|leadership| {
-                leadership.node == leader && self.hosts.get(&leader).is_some_and(|host| !host.faults.censors)
-            })
+            .filter(|leadership| leadership.node == leader && proposes)
             .is_some_and(|leadership| self.commit(leadership, &encoded(&Command::Order(signed.clone()))));
         if done {
             self.checker.acked += 1;

@@ -83,7 +83,7 @@ impl World {
                 leader: self.leader.filter(|_| follows),
                 leading: self.leader == Some(id) && !self.powerless,
                 able: true,
-                voters: &all - &learners,
+                voters: &(&all - &learners) - &self.outside_raft,
                 learners: learners.clone(),
                 joint: self.joint,
             };

@@ -75,6 +75,8 @@ pub struct World {
     pub powerless: bool,
     /// Whether a change of voters was left half done.
     pub joint: bool,
+    /// The nodes that the leader has taken out of Raft.
+    outside_raft: BTreeSet<NodeId>,
     /// The peer terms that a leader has accepted.
     pub admitted: Vec<u64>,
     /// Nodes that drop their proposals.
@@ -118,6 +120,7 @@ impl World {
             leader: Some(NodeId(1)),
             powerless: false,
             joint: false,
+            outside_raft: BTreeSet::new(),
             admitted: Vec::new(),
             censors: BTreeSet::new(),
             lagging: BTreeSet::new(),

@@ -82,8 +82,9 @@ impl Surroundings for World {
         }
     }
 
-    fn set_membership(&mut self, _: NodeId, _: BTreeSet<NodeId>, _: BTreeSet<NodeId>) {
+    fn set_membership(&mut self, _: NodeId, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
         self.joint = false;
+        self.outside_raft = &self.nodes.keys().copied().collect() - &(&voters | &learners);
     }
 
     fn accept_term(&mut self, _: NodeId, term: u64, _: NodeId) {

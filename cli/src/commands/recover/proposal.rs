@@ -31,7 +31,8 @@ pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
     if 2 * answering > voters {
         return Err(Failure::Usage(format!(
             "{answering} of {voters} voters answer, which is a majority: no recovery is needed. `stead \
-             status` shows the health of the mesh, and `stead remove NODE` removes a lost server"
+             status` shows the health of the mesh, and `stead remove NODE` removes a lost server. If the mesh has had no \
+             leader for minutes, see \"A majority answers, but nobody leads\" in docs/recovery.md"
         )));
     }
     Ok(())
@@ -159,7 +160,7 @@ mod tests {
     #[test]
     fn a_mesh_whose_majority_answers_is_not_recovered() {
         let told = check_is_needed(&sample::silent(&[2])).unwrap_err().to_string();
-        insta::assert_snapshot!(told, @"2 of 3 voters answer, which is a majority: no recovery is needed. `stead status` shows the health of the mesh, and `stead remove NODE` removes a lost server");
+        insta::assert_snapshot!(told, @"2 of 3 voters answer, which is a majority: no recovery is needed. `stead status` shows the health of the mesh, and `stead remove NODE` removes a lost server. If the mesh has had no leader for minutes, see \"A majority answers, but nobody leads\" in docs/recovery.md");
         assert_eq!(check_is_needed(&sample::silent(&[2, 3])), Ok(()));
         assert!(matches!(check_is_needed(&sample::silent(&[1, 2, 3])), Err(Failure::NoQuorum(_))));
     }

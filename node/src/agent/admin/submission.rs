@@ -22,7 +22,7 @@ use stead_proto::sign::Signed;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Admin, Requester, unavailable};
-use crate::agent::peers::rpc;
+use crate::agent::peers::{rpc, state_sync};
 use crate::consensus::ProposeError;
 use crate::log_events;
 use crate::transport::CallError;
@@ -122,6 +122,9 @@ impl Admin {
             }
             Ok(()) | Err(_) => {}
         }
+        if self.defers(signed) {
+            return Attempt::Uncertain(unavailable("the voters are changing: run the command again".into()));
+        }
         let Ok(command) = codec::encode(&Command::Order(signed.clone()), COMMAND_FRAME_BYTES_MAX) else {
             return Attempt::Ended(unavailable("the command is too long for one log entry".into()));
         };
@@ -140,6 +143,12 @@ impl Admin {
             }
             Err(error) => Attempt::Ended(unavailable(error.to_string())),
         }
+    }
+
+    fn defers(&self, signed: &Signed<Order>) -> bool {
+        let (raft, state) = (state_sync::facts(&self.consensus.status(), false), self.state.borrow());
+        raft.leader == Some(self.me)
+            && signed.verify(state.cluster).is_ok_and(|order| raft.defers(&order.act, &state))
     }
 
     /// Forwards the command to the leader and verifies the answer.

@@ -170,7 +170,7 @@ pub(crate) async fn raft(
     }
 }
 
-fn facts(status: &Status, leading: bool) -> RaftFacts {
+pub(crate) fn facts(status: &Status, leading: bool) -> RaftFacts {
     let ids = |raw: &std::collections::BTreeSet<u64>| raw.iter().copied().map(NodeId).collect();
     RaftFacts {
         term: status.vote_term,

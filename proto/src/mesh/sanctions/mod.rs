@@ -326,12 +326,12 @@ impl Mesh {
         outputs.into()
     }
 
-    /// A third voter can join two only with the votes of both, so neither is isolated before it has.
+    /// A change of voters needs a majority of the old ones, which an isolation could take away.
     fn awaits_change_of_voters(&mut self, now: Instant) -> bool {
-        let (config, raft) = (&self.state.config, &self.raft);
-        if !raft.joint && (raft.voters.is_empty() || raft.voters.is_superset(&config.voters)) {
+        if !self.raft.is_changing_voters(&self.state) {
             return false;
         }
+        let config = &self.state.config;
         let known = self.sanctions.awaited_config.filter(|(index, _)| *index == config.index);
         let (_, since) = *self.sanctions.awaited_config.insert(known.unwrap_or((config.index, now)));
         now.since(since) < CHANGE_OF_VOTERS_WITHIN
