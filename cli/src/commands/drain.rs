@@ -1,6 +1,6 @@
 //! `stead drain` and `stead undrain`.
 
-use super::shared::change::{holds_nothing, order, until};
+use super::shared::change::{is_free, order, until};
 use super::shared::lookup::no_such_node;
 use super::shared::moves::move_files_off;
 use super::shared::session::{Session, state};
@@ -62,7 +62,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Done, F
     let mut done =
         order(session, Act::Drain { node: id, drained: true }, &session.ask_again().await, text).await?;
     if !args.no_wait {
-        let free = |agreement: &Agreement<'_>| agreement.quorum && holds_nothing(agreement, id);
+        let free = |agreement: &Agreement<'_>| is_free(agreement, id);
         done.carried_out = Some(until(session, &format!("waiting until {node} serves nothing"), free).await);
     }
     Ok(done)

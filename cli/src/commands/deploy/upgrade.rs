@@ -8,7 +8,7 @@ use super::program::{digests, hash};
 use super::server::Server;
 use super::upgrader::{Vouching, ask_majority};
 use crate::agreement::{Agreement, Answers};
-use crate::commands::shared::change::{ask_until, holds_nothing, until_within};
+use crate::commands::shared::change::{ask_until, holds_nothing, is_free, until_within};
 use crate::commands::shared::moves::{DECIDED_WITHIN, Move};
 use crate::commands::shared::session::Session;
 use crate::exit::Failure;
@@ -96,8 +96,7 @@ async fn upgrade_server(server: &mut Server, session: &Session, answers: &Answer
         }
         drain(session, node, true).await?;
         let what = format!("waiting until {name} holds no endpoint");
-        let is_free = |agreement: &Agreement<'_>| agreement.quorum && holds_nothing(agreement, node);
-        if !until_within(session, DRAIN_WITHIN, &what, is_free).await {
+        if !until_within(session, DRAIN_WITHIN, &what, |agreement| is_free(agreement, node)).await {
             drain(session, node, false).await?;
             return Err(Failure::Failed(format!(
                 "no other server can take over the endpoints of {name}. Nothing was changed on it"

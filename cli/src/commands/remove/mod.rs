@@ -6,7 +6,7 @@
 mod wipe;
 
 use super::role::{check_quorum_without, wait_until_not_voting};
-use super::shared::change::{confirm, finish, holds_nothing, order, until_within};
+use super::shared::change::{confirm, finish, is_free, order, until_within};
 use super::shared::lookup::no_such_node;
 use super::shared::moves::move_files_off;
 use super::shared::session::{Session, settled_state};
@@ -150,15 +150,8 @@ fn question(state: &State, member: &Member) -> String {
 
 /// Waits until a drained node holds nothing.
 async fn wait_until_drained(session: &Session, node: &Name, id: NodeId) -> Result<(), Failure> {
-    let free = |agreement: &Agreement<'_>| {
-        // A silent node may only be busy, so rely on the voters' promises, which expire if it is dead. In
-        // two-voter mode it may hold an endpoint without any promise.
-        let alone = agreement.state().is_some_and(|state| state.config.may_hold_alone(id));
-        let may_hold_unseen = alone && agreement.status_of(id).is_none();
-        agreement.quorum && !may_hold_unseen && holds_nothing(agreement, id)
-    };
     let what = format!("waiting until {node} serves nothing");
-    if until_within(session, session.order_within(), &what, free).await {
+    if until_within(session, session.order_within(), &what, |agreement| is_free(agreement, id)).await {
         return Ok(());
     }
     Err(Failure::Failed(format!(

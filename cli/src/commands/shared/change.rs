@@ -53,6 +53,14 @@ pub(crate) fn holds_nothing(agreement: &Agreement<'_>, node: NodeId) -> bool {
         .all(|holding| holding.holder != Some(node) && !holding.serving.contains(&node))
 }
 
+/// Whether the answers prove that a node holds nothing. A silent node may only be busy, so this relies on the voters' promises, which
+/// expire if it is dead. In two-voter mode it may hold an endpoint without any promise.
+pub(crate) fn is_free(agreement: &Agreement<'_>, node: NodeId) -> bool {
+    let alone = agreement.state().is_some_and(|state| state.config.may_hold_alone(node));
+    let may_hold_unseen = alone && agreement.status_of(node).is_none();
+    agreement.quorum && !may_hold_unseen && holds_nothing(agreement, node)
+}
+
 /// Submits an operator command. `text` describes the result to the operator.
 pub(crate) async fn order(
     session: &Session,
@@ -154,7 +162,18 @@ mod tests {
     async fn silence_does_not_show_that_a_server_holds_nothing() {
         let global = Global { json: true, context: None, color: Color::Never, timeout: None };
         let session = Session::with(MeshAccess::Socket("/nonexistent".into()), Output::json(), &global);
-        let is_free = |agreement: &Agreement<'_>| holds_nothing(agreement, NodeId(1));
-        assert!(!until_within(&session, Duration::from_millis(200), "waiting", is_free).await);
+        let is_idle = |agreement: &Agreement<'_>| holds_nothing(agreement, NodeId(1));
+        assert!(!until_within(&session, Duration::from_millis(200), "waiting", is_idle).await);
+    }
+
+    #[test]
+    fn a_silent_server_that_may_hold_alone_is_not_free() {
+        let silent = NodeId(3);
+        let mut answers = crate::sample::silent(&[3]);
+        assert!(is_free(&Agreement::of(&answers), silent));
+        for status in answers.values_mut().filter_map(|heard| heard.answer.as_mut().ok()) {
+            status.state.config.pair = Some(silent);
+        }
+        assert!(!is_free(&Agreement::of(&answers), silent));
     }
 }

@@ -1,7 +1,7 @@
 //! Planned moves of a site with files. One that would leave changes behind is refused, or called off by the holder.
 
 use super::change::{ask_until, order, until};
-use super::session::Session;
+use super::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::Failure;
 use crate::json::Verdict;
@@ -85,8 +85,11 @@ impl Move {
         if until(session, what, |agreement| self.obstacle(agreement).is_none()).await {
             return Ok(());
         }
-        let why = self.obstacle(&Agreement::of(&session.ask_again().await));
-        why.map_or(Ok(()), |why| Err(self.refused(&why)))
+        let answers = session.ask_again().await;
+        let agreement = Agreement::of(&answers);
+        // Silence shows no obstacle either.
+        state(&agreement)?;
+        self.obstacle(&agreement).map_or(Ok(()), |why| Err(self.refused(&why)))
     }
 
     /// `order` is its log index, if the mesh has told that. `None` if the time runs out.
