@@ -102,10 +102,12 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_would_start_as_a_standby_is_not_released() {
-        let server = SampleServer::with(&[("17/main/standby.signal", "")]);
-        assert_eq!(on_cluster(&server, "is_released"), None);
-        assert!(on_cluster(&server, "rm 17/main/standby.signal; wait_until_released").is_some());
+    fn a_database_that_would_not_start_writable_is_not_released() {
+        for signal in ["17/main/standby.signal", "17/main/recovery.signal"] {
+            let server = SampleServer::with(&[(signal, "")]);
+            assert_eq!(on_cluster(&server, "is_released"), None, "{signal}");
+            assert!(on_cluster(&server, &format!("rm {signal}; wait_until_released")).is_some());
+        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ is_released() {
         mysql) [ ! -e "$ROOT/etc/mysql/mysql.conf.d/zz-stead.cnf" ] ;;
         mariadb) [ ! -e "$ROOT/etc/mysql/mariadb.conf.d/99-stead.cnf" ] ;;
         mariadb-bridged) [ ! -e "$PLACE/conf.d/stead.cnf" ] ;;
-        *) at_postgres '[ ! -e "$PGDATA/standby.signal" ]' ;;
+        *) at_postgres '[ ! -e "$PGDATA/standby.signal" ] && [ ! -e "$PGDATA/recovery.signal" ]' ;;
     esac
 }
 
