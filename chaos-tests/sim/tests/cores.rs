@@ -131,6 +131,14 @@ fn an_isolation_waits_for_a_change_of_voters() {
     );
 }
 
+#[needs(release_tier)]
+#[test]
+fn the_first_mesh_version_isolates_a_server_that_is_back_at_its_address() {
+    stead_proto::sign::mock::switch_on();
+    let outcome = play(500_759, LASTS, StepLog::default()).outcome;
+    assert_eq!((outcome.violation, outcome.isolated), (None, 1));
+}
+
 #[test]
 fn a_run_follows_from_its_seed_alone() {
     stead_proto::sign::mock::switch_on();

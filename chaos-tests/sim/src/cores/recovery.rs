@@ -2,7 +2,7 @@
 
 use super::host::Host;
 use super::world::{SimEvent, Trouble, World, encoded};
-use crate::mesh::fixtures::{operator, www};
+use crate::mesh::fixtures::{home, operator, www};
 use crate::mesh::swarm::{Fault, HostFault, Stop};
 use std::collections::BTreeSet;
 use stead_proto::command::Command;
@@ -30,6 +30,7 @@ impl World {
     pub fn heal(&mut self) {
         self.repair_all();
         self.restore_host_keys();
+        self.restore_addresses();
         self.until("convicts", |world| match world.hostile() {
             Some(hostile) if !world.is_lost_without(hostile) => {
                 Err(format!("hostile node {hostile} is not isolated"))
@@ -89,6 +90,16 @@ impl World {
         for (node, host) in &mut self.hosts {
             host.faults.exchanged =
                 self.state.host_keys.get(node).is_some_and(|known| *known != host.host_key());
+        }
+    }
+
+    /// Mesh version 1 does not follow a server to a new address, and a self-report from there rightly isolates nobody (rule P11).
+    fn restore_addresses(&mut self) {
+        if self.state.knows_new_addresses() {
+            return;
+        }
+        for (node, host) in &mut self.hosts {
+            host.home = home(*node);
         }
     }
 
