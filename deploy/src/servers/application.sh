@@ -114,15 +114,18 @@ data_below() {
     find_paths "$1/cache" "$1/tmp" "$1/temp" "$1/var" "$1/wp-content/cache" -maxdepth 0 -type d ! -uid 0 ! -empty -print0
 }
 
-# Reads the ages of processes, and prints when the oldest has started. An age would mean a later time with each second of the survey.
+# Reads paths such as /proc/7/cgroup, and prints when the oldest of these processes has started. An age would mean a later time with each
+# second of the survey. A server may lack `ps`. The 20th field after the name is the start, in hundredths of a second since the boot.
 earliest_start() {
-    sort -n | tail -n 1 | { ! read -r age || date --date "$age seconds ago" +@%s.%N; }
+    sed 's/cgroup$/stat/' | xargs cat /proc/uptime 2> /dev/null |
+        awk 'NR == 1 { uptime = $1 } sub(/.*[)] /, "") && NF >= 20 { print int(uptime - $20 / 100) }' |
+        sort -n | tail -n 1 | { ! read -r age || date --date "$age seconds ago" +@%s.%N; }
 }
 
 # The directories in this one that have no code, and that are named for data, or have changed since a service began to work here.
 written_below() {
     since=$(find /proc -mindepth 2 -maxdepth 2 -name cwd \( -lname "$1" -o -lname "$1/*" \) -printf '%h/cgroup\n' 2> /dev/null |
-        xargs --no-run-if-empty grep -ls '[.]service$' | cut -d / -f 3 | xargs --no-run-if-empty ps -o etimes= -p | earliest_start)
+        xargs --no-run-if-empty grep -ls '[.]service$' | earliest_start)
     for line in $(find_paths "$1" -mindepth 1 -maxdepth 1 -xdev -type d ! -name '.*' ! -name node_modules ! -name vendor ! -name 'wp-*' -print0); do
         decode "$line"
         [ -z "$(has_code "$decoded")" ] || continue
@@ -416,7 +419,8 @@ for user in $(printf '%s\n' "$service_users" | sort -u); do
     case $newline$homes$newline in *"$newline$home$newline"*) ;; *) continue ;; esac
     # What `pm2 save` has written. The rest there is of one run.
     [ ! -f "$home/.pm2/dump.pm2" ] || say file "$home/.pm2/dump.pm2"
-    since=$(ps -o etimes=,unit= -u "$user" 2> /dev/null | awk '$2 ~ /[.]service$/ && $2 !~ /^user@/ { print $1 }' | earliest_start)
+    since=$(find /proc -maxdepth 1 -name '[0-9]*' -user "$user" -printf '%p/cgroup\n' 2> /dev/null |
+        xargs --no-run-if-empty grep -lsE '[.]service(/|$)' | xargs --no-run-if-empty grep -Ls /user@ | earliest_start)
     for path in $(find_paths "$home" -mindepth 1 -maxdepth 1 -type d ! -empty -name '.*' -print0
         for parent in $HIDDEN_PARENTS; do find_paths "$home/$parent" -mindepth 1 -maxdepth 1 -type d ! -empty -print0; done); do
         decode "$path"
