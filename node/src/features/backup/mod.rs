@@ -7,6 +7,7 @@
 //!
 //! `stead_proto::features::backup` makes the decisions.
 
+mod end_mark;
 mod error;
 mod job;
 mod offsite;

@@ -12,6 +12,8 @@ use crate::base::sys::BACKGROUND_NICENESS;
 
 /// The unit in which a dump is read and sent.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
+/// What a pipe holds.
+const PIPE_BYTES: usize = 64 * 1024;
 const OOM_SCORE: &str = "500";
 const LINE_BYTES_MAX: u64 = 1_024;
 /// Enough for the list of 50,000 snapshots.
@@ -43,6 +45,17 @@ impl Program {
     /// What it printed, if it has failed.
     pub async fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let chunk = read_chunk(&mut self.output).await?;
+        self.unless_ended(chunk).await
+    }
+
+    /// Like [`Self::read`], but does not wait until the chunk is full.
+    pub(super) async fn read_available(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        let mut part = Vec::with_capacity(PIPE_BYTES);
+        self.output.read_buf(&mut part).await?;
+        self.unless_ended(part).await
+    }
+
+    async fn unless_ended(&mut self, chunk: Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
         if !chunk.is_empty() {
             return Ok(Some(chunk));
         }

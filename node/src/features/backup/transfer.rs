@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
 
+use super::end_mark::{Marked, SCRIPT_END};
 use super::error::Error;
 use super::program::{CHUNK_BYTES, Program};
 use super::repository::Repository;
@@ -75,6 +76,8 @@ pub(super) enum Dump {
         program: Program,
         _lock: Option<std::fs::File>,
     },
+    /// Also local.
+    Database(Marked),
     Remote(Remote),
 }
 
@@ -98,24 +101,18 @@ impl Dump {
         fetch: Fetch,
     ) -> Result<Self, Error> {
         let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
-        let mut lock = None;
-        let command = match (
-            of.and_then(|of| site.databases.get(of)),
-            of.and_then(|of| site.files.get_key_value(of)),
-        ) {
-            (Some(spec), _) => crate::features::database::dump_command(spec, state.cluster, fetch)
-                .await
-                .map_err(|error| error.to_string()),
-            (None, Some((name, spec))) => {
-                let dump = block_in_place(|| crate::features::files::dump_command(data_dir, name, spec));
-                let command;
-                (command, lock) = dump.map_err(|error| Error::Refused(error.to_string()))?;
-                Ok(command)
-            }
-            (None, None) => Err("the site no longer has this backup".into()),
+        if let Some(spec) = of.and_then(|of| site.databases.get(of)) {
+            let command =
+                crate::features::database::dump_command(spec, state.cluster, fetch, SCRIPT_END).await;
+            let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
+            return Ok(Self::Database(Marked::new(Program::start(&mut command)?)));
+        }
+        let Some((name, spec)) = of.and_then(|of| site.files.get_key_value(of)) else {
+            return Err(Error::Refused("the site no longer has this backup".into()));
         };
-        Program::start(&mut command.map_err(Error::Refused)?)
-            .map(|program| Self::Local { program, _lock: lock })
+        let dump = block_in_place(|| crate::features::files::dump_command(data_dir, name, spec));
+        let (mut command, lock) = dump.map_err(|error| Error::Refused(error.to_string()))?;
+        Ok(Self::Local { program: Program::start(&mut command)?, _lock: lock })
     }
 
     pub(super) async fn local_part(
@@ -162,6 +159,7 @@ impl Dump {
     pub(super) async fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
         match self {
             Self::Local { program, .. } => program.read().await,
+            Self::Database(marked) => marked.read().await,
             Self::Remote(remote) => remote.read().await,
         }
     }

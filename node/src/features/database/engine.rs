@@ -115,15 +115,17 @@ impl Installed {
     }
 }
 
-/// A command that prints a part of a backup from the local copy. A dump is SQL, with all accounts and databases.
+/// A command that prints a part of a backup from the local copy. A dump is SQL, with all accounts and databases. After its
+/// success, the same shell runs the lines in `ending`.
 pub(crate) async fn dump_command(
     spec: &DatabaseSpec,
     cluster: ClusterId,
     fetch: Fetch,
+    ending: &str,
 ) -> Result<Command, Error> {
     match spec.engine() {
-        Engine::Postgres => postgres::dump_command(&spec.installation, cluster, fetch).await,
-        Engine::MariaDb => mariadb::dump_command(&spec.installation, cluster).await,
+        Engine::Postgres => postgres::dump_command(&spec.installation, cluster, fetch, ending).await,
+        Engine::MariaDb => mariadb::dump_command(&spec.installation, cluster, ending).await,
     }
 }
 

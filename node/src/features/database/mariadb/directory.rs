@@ -29,6 +29,8 @@ use crate::features::database::startup::Supervisor;
 const INNER_SIDE: &str = "/stead-side";
 /// The directory for stead's settings in a container. A missing file would be an error there, and an empty directory is none.
 const INCLUDED: &str = "conf.d";
+/// How a client reaches the local server.
+pub(super) const LOCAL_LOGIN: [&str; 2] = ["--user=mysql", "--protocol=socket"];
 
 pub(super) struct Directory {
     pub(super) dialect: &'static Dialect,
@@ -119,7 +121,7 @@ impl Directory {
 
     pub(super) fn local_client(&self, program: &str) -> Command {
         let mut client = self.command(program);
-        client.args(["--user=mysql", "--protocol=socket"]);
+        client.args(LOCAL_LOGIN);
         client
     }
 

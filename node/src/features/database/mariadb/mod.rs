@@ -36,7 +36,7 @@ use super::session::Session;
 use super::startup::Startup;
 use catch_up::CatchUp;
 use dialect::Dialect;
-use directory::Directory;
+use directory::{Directory, LOCAL_LOGIN};
 use look::Look;
 
 /// The check opens every table's definition.
@@ -286,12 +286,15 @@ impl MariaDb {
     }
 }
 
-pub(super) async fn dump_command(installation: &Installation, cluster: ClusterId) -> Result<Command, Error> {
+pub(super) async fn dump_command(
+    installation: &Installation,
+    cluster: ClusterId,
+    ending: &str,
+) -> Result<Command, Error> {
     let dialect = dialect_of(installation);
-    let mut words = dialect.dump.split(' ');
-    let mut command =
-        Directory::find(dialect, installation, cluster).await?.local_client(words.next().unwrap_or_default());
-    command.args(words).args(dialect.dump_for_backup);
+    let mut command = Directory::find(dialect, installation, cluster).await?.command("/bin/sh");
+    command.args(["-ec", &format!("\"$@\"{ending}"), "sh"]);
+    command.args(dialect.dump.split(' ')).args(LOCAL_LOGIN).args(dialect.dump_for_backup);
     Ok(command)
 }
 

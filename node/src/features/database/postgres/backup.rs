@@ -28,6 +28,7 @@ pub(in crate::features::database) async fn dump_command(
     installation: &Installation,
     cluster: ClusterId,
     fetch: Fetch,
+    ending: &str,
 ) -> Result<Command, Error> {
     let (directory, programs) = (Directory::find(installation, cluster).await?, programs_of(installation));
     let postmaster = directory.postmaster().ok_or(Error::Stopped)?;
@@ -36,7 +37,7 @@ pub(in crate::features::database) async fn dump_command(
         Ok::<Log, Error>(serde_json::from_str(&print(client("psql").args(["-XwAtc", sql::LOG])).await?)?)
     };
     let (script, first_line, files) = match fetch {
-        Fetch::Dump => ("exec pg_dumpall --no-password", Position::default(), Vec::new()),
+        Fetch::Dump => ("pg_dumpall --no-password", Position::default(), Vec::new()),
         Fetch::Base => (scripts::PRINT_BASE, look().await?.redo, Vec::new()),
         Fetch::Log(from) => {
             let gone = || Error::Refused("it no longer has the log since the last backup".into());
@@ -46,7 +47,7 @@ pub(in crate::features::database) async fn dump_command(
     };
     let (mut command, [data, _]) = (client("/bin/sh"), directory.inner_paths());
     command
-        .args(["-ec", script, "sh"])
+        .args(["-ec", &[script, ending].concat(), "sh"])
         .args(files)
         .env("DATA", data)
         .env("TEXT", serde_json::to_string(&first_line)?);

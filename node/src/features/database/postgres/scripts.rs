@@ -138,7 +138,7 @@ sync -d "$DATA""#;
 /// This and the next print `$TEXT` and a tar archive. They change nothing, and take no lock.
 pub(super) const PRINT_BASE: &str = r#"
 echo "$TEXT"
-exec pg_basebackup --no-password --pgdata - --format tar --wal-method none --checkpoint fast --no-manifest"#;
+pg_basebackup --no-password --pgdata - --format tar --wal-method none --checkpoint fast --no-manifest"#;
 
 /// The last segment changes meanwhile, which is status 1. One that is reused gets another name first.
 pub(super) const PRINT_LOG: &str = r#"
