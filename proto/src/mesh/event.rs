@@ -209,10 +209,16 @@ impl RaftFacts {
         self.joint || !(self.voters.is_empty() || self.voters == state.config.voters)
     }
 
-    /// Whether the leader must hold a command back. The state counts only the new voters when it allows an isolation.
+    /// Whether the leader must hold a command back. The state counts only the new voters when it allows an isolation or
+    /// a removal.
     #[must_use]
     pub fn defers(&self, act: &Act, state: &State) -> bool {
-        matches!(act, Act::Isolate { .. }) && self.is_changing_voters(state)
+        let may_cost_a_vote = if let Act::Remove(node) = act {
+            self.joint || self.voters.contains(node)
+        } else {
+            matches!(act, Act::Isolate { .. })
+        };
+        may_cost_a_vote && self.is_changing_voters(state)
     }
 }
 

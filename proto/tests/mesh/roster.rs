@@ -9,7 +9,7 @@ use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, FORMER_KEYS_MAX, VOTERS_MAX};
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, RaftFacts};
 use stead_proto::order::{Act, Order};
 use stead_proto::report::NodeFault;
 use stead_proto::roster::{Member, Role};
@@ -149,6 +149,20 @@ fn a_node_that_still_votes_is_not_removed() {
     assert!(refusal.to_string().contains("still votes"), "{refusal}");
     assert_eq!(bare.order(Act::SetRole { node: NodeId(2), role: Role::Learner }), Outcome::Done);
     assert!(matches!(bare.order(Act::Remove(NodeId(2))), Outcome::Refused(_)), "it votes until that is safe");
+}
+
+#[test]
+fn a_removal_waits_while_raft_still_counts_the_node() {
+    let state = first_state(1);
+    let defers = |voters: &[u64], joint| {
+        let raft =
+            RaftFacts { voters: voters.iter().copied().map(NodeId).collect(), joint, ..RaftFacts::default() };
+        raft.defers(&Act::Remove(NodeId(2)), &state)
+    };
+    assert!(defers(&[1, 2], false), "the change needs its vote");
+    assert!(defers(&[1], true), "the old voters still count");
+    assert!(!defers(&[1], false));
+    assert!(!defers(&[1, 3], false), "the change is about another node");
 }
 
 #[test]

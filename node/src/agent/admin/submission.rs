@@ -148,6 +148,7 @@ impl Admin {
     fn defers(&self, signed: &Signed<Order>) -> bool {
         let (raft, state) = (state_sync::facts(&self.consensus.status(), false), self.state.borrow());
         raft.leader == Some(self.me)
+            && raft.is_changing_voters(&state)
             && signed.verify(state.cluster).is_ok_and(|order| raft.defers(&order.act, &state))
     }
 
