@@ -42,7 +42,8 @@ pub(crate) fn after_isolation(node: &str) -> String {
 fn quorum(facts: &Facts<'_>) -> Option<Finding> {
     let Mesh { agreeing, voters, majority, leader, endpoints, .. } = facts.mesh;
     if facts.agreement.quorum {
-        let remedy = "If this lasts longer than a few seconds, check UDP port 7832 between the servers.";
+        let remedy = "If this lasts longer than a few seconds, check UDP port 7832 between the servers. If that is open, see \
+                      \"A majority answers, but nobody leads\" in docs/recovery.md.";
         return leader.is_none().then(|| Fault.finding(Kind::Quorum, "There is no leader.").remedy(remedy));
     }
     let served =
