@@ -115,6 +115,8 @@ impl Settings {
         // Otherwise it notifies its secondaries only at its next periodic check.
         util(&["set-meta", ZONE, "NOTIFY-DNSUPDATE", "1"])?;
         util(&["set-kind", ZONE, "primary"])?;
+        // Otherwise it writes this just after its start, and answers SERVFAIL to an update that meets the lock of SQLite.
+        run(Command::new("sqlite3").arg(&database).arg("update domains set notified_serial = 1"))?;
         Ok(Self { argv: vec!["pdns_server".into(), format!("--config-dir={place}")] })
     }
 }
