@@ -38,12 +38,20 @@ pub(crate) struct Candidacy {
     named: Option<NodeId>,
     /// The holder according to the voters, and the end of their promises.
     holder: Option<(NodeId, Instant)>,
-    /// Another node is requesting the lease: since when, and until when this node waits for it.
-    others_turn: Option<(Instant, Instant)>,
+    others_turn: Option<Turn>,
     /// The time of the last attempt, if it got no answer. No request is sent until a voter is heard again.
     unanswered: Option<Instant>,
     /// This node was the last holder, and its lease expired.
     lapsed: bool,
+}
+
+/// Other nodes are requesting the lease, and this node waits for them.
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    /// The node that asked last.
+    node: NodeId,
+    begun: Instant,
+    until: Instant,
 }
 
 /// The next lease request and its start time.
@@ -99,13 +107,13 @@ impl Candidacy {
         }
     }
 
-    /// Waits for a while because another successor is requesting the lease, to avoid a split vote.
-    pub(crate) fn hold_back(&mut self, view: &View<'_>, now: Instant) {
+    /// Waits for a while because the successor `node` is requesting the lease, to avoid a split vote.
+    pub(crate) fn hold_back(&mut self, view: &View<'_>, node: NodeId, now: Instant) {
         let Some(plan) = view.plan else { return };
-        let begun = self.others_turn.filter(|&(_, until)| now <= until).map_or(now, |(begun, _)| begun);
+        let begun = self.others_turn.filter(|turn| now <= turn.until).map_or(now, |turn| turn.begun);
         let lease = view.lease(plan.lease());
         let until = now.after(lease.part(2)).min(begun.after(lease.times(2)));
-        self.others_turn = Some((begun, until));
+        self.others_turn = Some(Turn { node, begun, until });
     }
 
     /// Records the holder that the voters named, and the end of their promises.
@@ -151,7 +159,12 @@ impl Candidacy {
         if self.holder.is_some_and(|(holder, _)| holder == from) {
             self.holder = None;
         }
-        (self.since, self.named, self.retry_at, self.others_turn) = (now, next, now, None);
+        // A candidate that yields to another one releases too. If that ended the other's turn, this node would outbid it, and three
+        // candidates could yield to each other for ever.
+        if next.is_some() || self.others_turn.is_some_and(|turn| turn.node == from) {
+            self.others_turn = None;
+        }
+        (self.since, self.named, self.retry_at) = (now, next, now);
     }
 
     /// An attempt failed: retries after `at`, with a growing back-off.
@@ -206,7 +219,7 @@ impl Candidacy {
         let silence = if view.votes() { voter.silent_until(view) } else { Instant::ZERO };
         let last_promise = voter.promise().filter(|promise| promise.to != view.me);
         let free = last_promise.map_or(Instant::ZERO, |promise| promise.end());
-        let turn = self.others_turn.map_or(Instant::ZERO, |(_, until)| until);
+        let turn = self.others_turn.map_or(Instant::ZERO, |turn| turn.until);
         let from = self.since.max(free).max(silence).max(turn);
         let at = match self.named {
             Some(next) if next == view.me => from,

@@ -34,7 +34,7 @@ impl Lease {
         let planned = view.valid_plan().and_then(|plan| plan.successor_of(ask.epoch));
         if planned.is_some_and(|successor| successor.node == from) {
             self.candidacy.hear(view, &self.voter, ask.epoch);
-            self.candidacy.hold_back(view, now);
+            self.candidacy.hold_back(view, from, now);
         }
         let verdict = self.verdict(now, view, from, ask, out);
         if verdict == Verdict::Agreed {

@@ -724,6 +724,18 @@ fn a_lying_voter_does_not_keep_an_honest_majority_from_agreeing() {
 }
 
 #[test]
+fn candidates_that_need_each_others_votes_do_not_yield_in_a_circle() {
+    let mut mesh = Mesh::new(4, &config(4), &plan(5, &[1, 2, 3, 4]));
+    mesh.kill(1);
+    // Node 2 gets the vote of node 4, and then yields to node 3, which has not heard it.
+    mesh.cut.insert((node(2), node(3)));
+    mesh.run_until(ms(90));
+    mesh.cut.clear();
+    mesh.run_until(ms(500));
+    assert_eq!(mesh.holder().map(|(id, _)| id), Some(3));
+}
+
+#[test]
 fn a_candidate_that_missed_an_epoch_learns_it_and_goes_above() {
     let mut mesh = Mesh::new(3, &config(3), &plan(5, &[1, 2, 3]));
     mesh.kill(1);
