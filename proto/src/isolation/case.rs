@@ -3,7 +3,9 @@
 //! **Invariant.** A case holds at most one accusation per accuser and sanction. It ends [`CASE_TIMEOUT`] after the
 //! last accusation or evidence, so only a new check can keep it open.
 
+use super::Facts;
 use super::accusation::{Accusation, EvidenceKind, Sanction};
+use super::certificate::SPREAD_MS_MAX;
 use crate::id::NodeId;
 use crate::sign::Signed;
 use crate::time::{Instant, Span};
@@ -48,13 +50,19 @@ impl Case {
     }
 
     /// Adds a verified accusation. Returns whether it is new.
-    pub(super) fn hear(&mut self, now: Instant, accusation: Accusation, signed: Signed<Accusation>) -> bool {
+    pub(super) fn hear(
+        &mut self,
+        facts: &Facts<'_>,
+        accusation: Accusation,
+        signed: Signed<Accusation>,
+    ) -> bool {
         let place = (accusation.by, accusation.sanction);
         // A later accusation by the same node replaces the earlier one: it may be close enough in time to
-        // complete a quorum.
-        let news = self.accusations.get(&place).is_none_or(|(known, _)| known.unix_ms < accusation.unix_ms);
+        // complete a quorum. One from the present goes first, because the accuser's clock may have been ahead.
+        let rank = |said: &Accusation| (said.unix_ms.abs_diff(facts.unix_ms) <= SPREAD_MS_MAX, said.unix_ms);
+        let news = self.accusations.get(&place).is_none_or(|(known, _)| rank(known) < rank(&accusation));
         if news {
-            self.last_activity = now;
+            self.last_activity = facts.now;
             self.accusations.insert(place, (accusation, signed));
         }
         news

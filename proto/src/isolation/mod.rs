@@ -299,7 +299,7 @@ impl IsolationQuorum {
         let evidence = accusation.grounds.clone();
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(facts.now, by));
         let joins = case.accusations.keys().all(|(known, _)| *known != by);
-        if !case.hear(facts.now, accusation, signed) {
+        if !case.hear(facts, accusation, signed) {
             return Ok(());
         }
         let looks = joins || !case.counted_false;
@@ -443,7 +443,7 @@ impl IsolationQuorum {
             return;
         };
         let said = case.accusations.get(&(self.me, sanction));
-        if said.is_some_and(|(said, _)| facts.unix_ms < said.unix_ms.saturating_add(RENEW_EVERY.as_ms())) {
+        if said.is_some_and(|(said, _)| !needs_renewal(facts, said)) {
             return;
         }
         let accusation = Accusation {
@@ -460,7 +460,7 @@ impl IsolationQuorum {
             return;
         };
         if let Some(case) = self.cases.get_mut(&subject) {
-            case.hear(facts.now, accusation, signed.clone());
+            case.hear(facts, accusation, signed.clone());
         }
         if sanction == Sanction::Isolate {
             self.record_accusation(facts.now, subject);
@@ -554,6 +554,12 @@ impl IsolationQuorum {
         out.push(Output::Publish(certificate));
         out.push(Output::Enforce(verdict));
     }
+}
+
+/// Whether this node's own accusation is old, or from a time when its clock was ahead.
+const fn needs_renewal(facts: &Facts<'_>, said: &Accusation) -> bool {
+    facts.unix_ms.saturating_sub(said.unix_ms) >= RENEW_EVERY.as_ms()
+        || said.unix_ms.saturating_sub(facts.unix_ms) > SPREAD_MS_MAX
 }
 
 /// Whether an accusation is recent, by this node's clock or, if a clock is wrong, by the reports of the

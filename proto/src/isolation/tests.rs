@@ -304,6 +304,22 @@ fn isolation_works_with_clocks_hours_apart() {
 }
 
 #[test]
+fn an_accusation_from_a_clock_that_was_ahead_is_replaced_and_a_replay_does_not_bring_it_back() {
+    let mut world = World::of(3);
+    world.liars.insert(1);
+    world.unhealthy.insert(3);
+    world.clocks.insert(2, 365 * 86_400_000);
+    world.found(2, 1, &GUILTY, &all_see(1));
+    let postdated = world.nodes[&2].accusations().next().unwrap().clone();
+    world.clocks.clear();
+    world.pass(1_000, &all_see(1));
+    world.carry(1, vec![Output::Tell(postdated)], &all_see(1));
+    world.unhealthy.clear();
+    world.found(3, 1, &GUILTY, &all_see(1));
+    assert_eq!([world.isolated_by(2), world.isolated_by(3)], [[1], [1]]);
+}
+
+#[test]
 fn a_node_without_evidence_enforces_and_forwards_a_certificate() {
     let mut world = World::of(5);
     world.liars.extend([1, 5]);
