@@ -72,6 +72,8 @@ pub(super) struct Parts<P> {
     pub(super) overrides: Overrides,
     pub(super) states: watch::Receiver<Arc<State>>,
     pub(super) consensus: Arc<Consensus>,
+    /// Whether Raft may send and receive. The worker sets it.
+    pub(super) joined: Arc<AtomicBool>,
     /// The store's position before this start, from [`begin_incarnation`].
     pub(super) own: Memory,
     pub(super) run_dir: PathBuf,
@@ -184,7 +186,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     let (file_sender, file_reads) = mpsc::channel(DIRECTORIES_MAX * FILES_SERVERS_MAX);
     let (release_sender, release_reads) = mpsc::channel(release::QUESTIONS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
-    let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
+    let (dead_man_timer, joined) = (DeadManTimer::default(), parts.joined);
     let event_loop = EventLoop {
         clock: clock.clone(),
         me,

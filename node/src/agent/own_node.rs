@@ -15,6 +15,7 @@ use crate::storage::{Create, SledStore, Store};
 use crate::transport::Transport;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::lease::{Boot, BootId};
@@ -38,6 +39,7 @@ pub(super) struct OwnNode {
 /// The replicated state, once the store is open.
 pub(super) struct Replicated {
     pub(super) consensus: Arc<Consensus>,
+    pub(super) joined: Arc<AtomicBool>,
     pub(super) states: watch::Receiver<Arc<State>>,
     pub(super) overrides: Overrides,
     /// The store's position before this start.
@@ -87,8 +89,9 @@ impl OwnNode {
             electors: Arc::new(StateElectors { states: states.clone(), overrides: overrides.clone() }),
             clock: Arc::new(MachineClock),
         };
-        let opened =
-            Consensus::open_on(store, settings, replica, PeerRaftClient(Arc::new(transport.clone()))).await;
+        let joined = Arc::new(AtomicBool::new(false));
+        let raft_client = PeerRaftClient { carrier: Arc::new(transport.clone()), joined: joined.clone() };
+        let opened = Consensus::open_on(store, settings, replica, raft_client).await;
         let consensus = Arc::new(opened.map_err(|error| AgentError::opening(config, error))?);
         consensus.set_admission_term(self.seed.as_ref().map_or(0, |seed| seed.term));
         let own = begin_incarnation(&consensus).await?;
@@ -100,7 +103,7 @@ impl OwnNode {
         if self.genesis.voters().contains(&self.id) {
             consensus.initialize(self.genesis.voters().into_iter().map(|id| id.0).collect()).await?;
         }
-        Ok(Replicated { boot, boot_before, consensus, states, overrides, own })
+        Ok(Replicated { boot, boot_before, consensus, joined, states, overrides, own })
     }
 
     async fn open_store(&self, config: &Config, create: Create) -> Result<Arc<dyn Store>, AgentError> {

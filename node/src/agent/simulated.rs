@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use stead_proto::flood::monitor::TrafficSeen;
@@ -140,7 +141,8 @@ impl Agent {
             electors: Arc::new(StateElectors { states: states.clone(), overrides: overrides.clone() }),
             clock: host.clock.clone(),
         };
-        let raft_client = PeerRaftClient(host.carrier.clone());
+        let joined = Arc::new(AtomicBool::new(false));
+        let raft_client = PeerRaftClient { carrier: host.carrier.clone(), joined: joined.clone() };
         let consensus = Arc::new(Consensus::open_on(host.store, settings, replica, raft_client).await?);
         consensus.set_admission_term(overrides.seed.as_ref().map_or(0, |seed| seed.term));
         let own = begin_incarnation(&consensus).await?;
@@ -168,6 +170,7 @@ impl Agent {
             overrides,
             states: states.clone(),
             consensus: consensus.clone(),
+            joined,
             own,
             data_dir: host.run_dir.clone(),
             history_file: HistoryFile::open(host.run_dir.join("history")),

@@ -179,6 +179,7 @@ impl Starting<'_> {
             overrides: replicated.overrides.clone(),
             states: self.states(),
             consensus: replicated.consensus.clone(),
+            joined: replicated.joined.clone(),
             own: replicated.own.clone(),
             run_dir: config.run_dir.clone(),
             data_dir: config.data_dir.clone(),

@@ -7,6 +7,7 @@ use stead_proto::order::Act;
 use stead_proto::roster::Role;
 
 use crate::isolation::others;
+use crate::takeover::rejoins;
 use crate::world::{World, settled};
 
 fn joined(world: &World, node: NodeId) -> bool {
@@ -44,6 +45,20 @@ fn a_copy_does_not_join_while_the_original_may_have_a_majority() {
     world.boot(unseen);
     world.run_ms(12_000);
     assert!(joined(&world, holder));
+}
+
+#[test]
+fn a_copy_that_lacks_entries_counts_as_an_old_image_while_nobody_leads() {
+    let (mut world, _) = settled(3);
+    let leader = world.leader.unwrap();
+    let [ahead, behind] = others(&world, leader)[..] else { panic!("two others") };
+    // The original commits an entry with one peer, after its last report.
+    world.lagging.extend([leader, behind]);
+    world.order(Act::TryNotices);
+    world.crash(leader);
+    world.net.cut.extend([(ahead, behind), (behind, ahead)]);
+    move_and_boot(&mut world, leader);
+    rejoins(&mut world, leader);
 }
 
 #[test]

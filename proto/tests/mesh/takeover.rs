@@ -166,7 +166,7 @@ fn a_takeover_is_recorded_in_incidents() {
 }
 
 /// A restored server waits 10 s and then restarts to rejoin. The test world panics in place of that restart.
-fn rejoins(world: &mut World, node: NodeId) {
+pub(crate) fn rejoins(world: &mut World, node: NodeId) {
     world.run_ms(9_000);
     assert!(!world.node(node).decided.joined, "{node} joined with an old image");
     let restarts = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run_ms(5_000)));

@@ -3,6 +3,7 @@
 //! A request is one type byte and the frame, so Raft frames need no envelope.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -89,9 +90,13 @@ pub(crate) fn bulk_calls(carrier: impl Carrier + Clone, kind: u8) -> bulk::Call 
     })
 }
 
-/// Sends Raft frames over a [`Carrier`].
+/// Sends Raft frames over a [`Carrier`], while the node has joined. Otherwise a leader that has withdrawn would commit entries that
+/// none of its reports names, and a copy of it would go on leading before it is admitted.
 #[derive(Debug)]
-pub(crate) struct PeerRaftClient(pub(crate) Arc<dyn Carrier>);
+pub(crate) struct PeerRaftClient {
+    pub(crate) carrier: Arc<dyn Carrier>,
+    pub(crate) joined: Arc<AtomicBool>,
+}
 
 impl RaftClient for PeerRaftClient {
     fn call(
@@ -100,7 +105,13 @@ impl RaftClient for PeerRaftClient {
         body: Vec<u8>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>> {
-        let call = self.0.call(NodeId(to), frame(CONSENSUS, &body), deadline, SNAPSHOT_BYTES_MAX);
+        if !self.joined.load(Ordering::Acquire) {
+            return std::future::ready(Err(RaftClientError::Unreachable(
+                "this server has not joined".into(),
+            )))
+            .boxed();
+        }
+        let call = self.carrier.call(NodeId(to), frame(CONSENSUS, &body), deadline, SNAPSHOT_BYTES_MAX);
         call.map_err(|error| match error {
             CallError::TimedOut => RaftClientError::Timeout,
             CallError::Send(_) | CallError::Lost | CallError::Refused | CallError::AnswerTooLong(_) => {
@@ -116,4 +127,56 @@ fn frame(kind: u8, body: &[u8]) -> Bytes {
     frame.push(kind);
     frame.extend(body);
     frame.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::SendError;
+    use stead_proto::admin::TransportSeen;
+
+    /// Answers each call with its own frame.
+    #[derive(Debug)]
+    struct Echo;
+
+    impl Carrier for Echo {
+        fn send_datagram(&self, _: NodeId, _: Bytes) -> Result<(), SendError> {
+            Ok(())
+        }
+
+        fn send_report(&self, _: NodeId, _: Bytes) -> Result<(), SendError> {
+            Ok(())
+        }
+
+        fn send_forwarded_report(&self, _: NodeId, _: Bytes) -> Result<(), SendError> {
+            Ok(())
+        }
+
+        fn call(
+            &self,
+            _: NodeId,
+            frame: Bytes,
+            _: Duration,
+            _: usize,
+        ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
+            std::future::ready(Ok(frame.to_vec())).boxed()
+        }
+
+        fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+            Vec::new()
+        }
+
+        fn seen(&self) -> TransportSeen {
+            TransportSeen::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_withdrawn_sends_no_raft_frame() {
+        let client = PeerRaftClient { carrier: Arc::new(Echo), joined: Arc::new(AtomicBool::new(true)) };
+        assert_eq!(client.call(2, vec![7], Duration::ZERO).await, Ok(vec![CONSENSUS, 7]));
+        client.joined.store(false, Ordering::Release);
+        let answer = client.call(2, vec![7], Duration::ZERO).await;
+        assert!(matches!(answer, Err(RaftClientError::Unreachable(_))), "{answer:?}");
+    }
 }

@@ -205,6 +205,7 @@ impl Mesh {
 
     pub(crate) fn run_rollback_check(&mut self, unix: Now, out: &mut Vec<Effect>) {
         let (now, told) = (unix.at, self.own_progress());
+        let is_doubtful_copy = self.is_doubtful_copy(now);
         let Phase::CheckingRollback { check, ask_at } = &mut self.joining.phase else { return };
         if now < *ask_at {
             return;
@@ -218,7 +219,10 @@ impl Mesh {
         let voters = &self.state.config.voters;
         let patience_ends = self.started.after(ROLLBACK_CHECK_GRACE);
         let is_heard_out = now >= patience_ends || check.missing(self.me, voters).next().is_none();
-        let judged = check.judge(now, self.me, voters);
+        let mut judged = check.judge(now, self.me, voters);
+        if is_doubtful_copy && matches!(judged, RollbackStatus::Announce | RollbackStatus::Complete) {
+            judged = RollbackStatus::Outdated { seen: told.clone() };
+        }
         if let RollbackStatus::Outdated { seen } = &judged
             && let Some(beyond) = self.beyond(now, seen)
         {
@@ -261,6 +265,22 @@ impl Mesh {
     pub(crate) fn may_read(&self, verified: &VerifiedReport) -> bool {
         verified.cluster == self.state.cluster
             && (self.state.version.has(verified.signed.bytes()) || self.is_outdated())
+    }
+
+    /// Whether this may be a copy that lacks entries which the original acknowledged after its last report. A leader would send them
+    /// again at once. Without one, the copy could help to elect a third voter that lacks them too, or go on leading.
+    fn is_doubtful_copy(&self, now: Instant) -> bool {
+        if !matches!(&self.joining.phase, Phase::CheckingRollback { check, .. } if check.may_be_copy()) {
+            return false;
+        }
+        let voters = &self.state.config.voters;
+        let is_fresh = |row: &&Row| voters.contains(&row.report.from) && now.since(row.received) < PATIENCE;
+        let rows = self.peer_table.rows().values().filter(is_fresh);
+        let reports = rows.map(|row| &row.report).filter(|report| report.from != self.me);
+        let own = self.own_progress().durable;
+        (voters.len() > 2 || self.raft.voted_for == self.me)
+            && reports.clone().any(|report| report.log.durable > own)
+            && reports.clone().all(|report| report.log.leader != Some(report.from))
     }
 
     /// Whether this node knows that its store is an old image.
