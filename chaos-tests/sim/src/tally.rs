@@ -39,7 +39,9 @@ impl Row {
             Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
         };
         let commit = git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or_else(|| "unknown".into());
-        let changed = if git(&["status", "--porcelain"]).unwrap_or_default().is_empty() { "" } else { "+" };
+        // The records of other runs change nothing that is tested.
+        let changes = git(&["status", "--porcelain", "--", ":/", ":/!chaos-tests/*.csv"]).unwrap_or_default();
+        let changed = if changes.is_empty() { "" } else { "+" };
         let is_new = !file.exists();
         let mut ledger = OpenOptions::new().create(true).append(true).open(file)?;
         if is_new {
