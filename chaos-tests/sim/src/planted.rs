@@ -11,18 +11,18 @@ use stead_proto::rules::{Rule, Rules};
 
 /// The rules without which a lease gets two holders.
 pub const LEASE: [(Rule, u64); 14] = [
-    (Rule::P1, 1_462),
-    (Rule::P2, 301),
+    (Rule::P1, 259),
+    (Rule::P2, 31),
     (Rule::P7, 617),
-    (Rule::P7Boot, 4_987),
-    (Rule::P8, 22),
-    (Rule::P8Record, 48),
+    (Rule::P7Boot, 4_799),
+    (Rule::P8, 159),
+    (Rule::P8Record, 85),
     (Rule::P14Expiry, 5_631),
     (Rule::P14Mode, 115),
-    (Rule::P14Release, 12_680),
+    (Rule::P14Release, 19_148),
     (Rule::P14Wait, 61),
     (Rule::P15, 39),
-    (Rule::P18Echo, 46),
+    (Rule::P18Echo, 641),
     (Rule::P18Longest, 39),
     (Rule::P19, 282),
 ];
