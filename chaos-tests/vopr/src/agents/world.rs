@@ -251,6 +251,8 @@ impl World {
         let Some(first) = self.machines.get(&id) else { return Ok(false) };
         let disk = first.disk.clone();
         (machine.disk, machine.seed, machine.lives) = (disk.copy(), first.seed.clone(), 1);
+        // Only the first machine's slow disk would be repaired.
+        machine.disk.set_delay(Duration::from_millis(self.plan.sync_ms));
         // The first machine may have the address of an earlier copy, and the agent tells machines apart by it.
         let [.., one, two, three, four] = self.time.ms().to_be_bytes();
         machine.address = [2, 1, one, two, three, four];
