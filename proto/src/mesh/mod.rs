@@ -339,7 +339,7 @@ impl Mesh {
             self.findings.missing_reports.record_activity(now.at, from);
         }
         match message {
-            Message::Recall => self.answer_rollback_check(from, out),
+            Message::Recall => self.answer_rollback_check(now.at, from, out),
             Message::Recalled(memory) => self.take_rollback_answer(now.at, from, memory),
             // A demoted node gets neither leadership nor an endpoint that others could serve. Its own grants
             // still count.

@@ -148,6 +148,32 @@ fn the_copy_of_a_peer_that_waits_to_join_keeps_no_node_from_withdrawing() {
 }
 
 #[test]
+fn the_copy_of_a_peer_lets_no_node_join_while_its_original_may_have_a_majority() {
+    let (mut world, holder) = settled(3);
+    let [copied, restarted] = others(&world, holder)[..] else { panic!("two others") };
+    world.isolate(holder, true);
+    world.crash(copied);
+    move_and_boot(&mut world, copied);
+    world.boot(restarted);
+    world.run_ms(20_000);
+    assert!(!joined(&world, restarted));
+}
+
+#[test]
+fn all_nodes_can_move_to_new_machines_at_once() {
+    let (mut world, _) = settled(3);
+    let nodes = [1, 2, 3].map(NodeId);
+    for node in nodes {
+        world.crash(node);
+    }
+    for node in nodes {
+        move_and_boot(&mut world, node);
+    }
+    world.run_ms(12_000);
+    assert!(nodes.iter().all(|node| joined(&world, *node)));
+}
+
+#[test]
 fn an_agent_that_stood_still_withdraws_before_it_reads_what_has_waited() {
     let (mut world, holder) = settled(3);
     let frozen = others(&world, holder)[0];

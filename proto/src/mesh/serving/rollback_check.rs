@@ -132,11 +132,17 @@ impl Joining {
 }
 
 impl Mesh {
-    pub(crate) fn answer_rollback_check(&self, from: NodeId, out: &mut Vec<Effect>) {
+    pub(crate) fn answer_rollback_check(&self, now: Instant, from: NodeId, out: &mut Vec<Effect>) {
+        // Its original may be admitting a copy of the asker. But copies that all wait for each other must answer.
+        let voters = &self.state.config.voters;
+        let heard = voters.iter().filter(|voter| **voter != self.me && self.hears(now, **voter));
+        if self.may_be_copy() && heard.count() < one_of_each_majority(self.me, voters) {
+            return;
+        }
         // A restored image has also lost its records of the peers, so it does not answer. With two voters it
         // must, or each would wait for the other.
         let has_forgotten = self.is_outdated() || matches!(self.joining.phase, Phase::Rejoining);
-        if !has_forgotten || self.state.config.voters.len() < 3 {
+        if !has_forgotten || voters.len() < 3 {
             send(out, from, &Message::Recalled(self.joining.memories.of(from)));
         }
     }
@@ -267,10 +273,15 @@ impl Mesh {
             && (self.state.version.has(verified.signed.bytes()) || self.is_outdated())
     }
 
+    /// Whether this node waits to join, because another machine has or had its key.
+    const fn may_be_copy(&self) -> bool {
+        matches!(&self.joining.phase, Phase::CheckingRollback { check, .. } if check.may_be_copy())
+    }
+
     /// Whether this may be a copy that lacks entries which the original acknowledged after its last report. A leader would send them
     /// again at once. Without one, the copy could help to elect a third voter that lacks them too, or go on leading.
     fn is_doubtful_copy(&self, now: Instant) -> bool {
-        if !matches!(&self.joining.phase, Phase::CheckingRollback { check, .. } if check.may_be_copy()) {
+        if !self.may_be_copy() {
             return false;
         }
         let voters = &self.state.config.voters;
