@@ -41,6 +41,8 @@ pub(super) struct LocalCopy {
     /// The application's file, if it differs from that.
     changed: Option<Snapshot>,
     pub(super) live: Live,
+    /// The [`Database::identity`] of the file that `live` is about. Another one may have taken its place since.
+    pub(super) file: Option<(u64, u64)>,
     /// Since when it has been [`Live::Changed`].
     changed_since: Option<Instant>,
     /// What is in `own`, and in `changed`, once that was examined.
@@ -79,6 +81,7 @@ impl LocalCopy {
             own_since_unix_ms,
             changed: None,
             live: Live::Missing,
+            file: None,
             changed_since: None,
             contents: (None, None),
             lasting: lasting.unwrap_or_default(),
@@ -101,6 +104,7 @@ impl LocalCopy {
 
     /// Brings [`Self::live`] up to date.
     pub(super) fn look(&mut self, runtime: &Runtime) -> io::Result<()> {
+        self.file = self.database.identity();
         if self.look_at_log()? {
             return Ok(());
         }
@@ -312,6 +316,7 @@ impl LocalCopy {
                 .map(|name| self.database.tree.unlink(&name));
             return Err(error);
         }
+        self.file = self.database.identity();
         self.set_changed(None);
         self.adopt(version, fetched, Beside::Fetched)
     }

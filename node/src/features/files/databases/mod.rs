@@ -182,7 +182,7 @@ impl Copying<'_> {
             Step::Follow(peer) => fetch(copy, *peer).and_then(|its| copy.follow(its))?,
         }
         if copy.live == Live::Same {
-            (self.brake.now.is_held, self.brake.now.file) = (false, copy.database.identity());
+            (self.brake.now.is_held, self.brake.now.file) = (false, copy.file);
         }
         self.brake.store()?;
         if all_answer && answers.values().all(|(version, _)| copy.version() >= version.as_ref()) {
@@ -307,7 +307,8 @@ impl Copying<'_> {
             if matches!(answer, FilesAnswer::RestoredDatabase(_)) && copy.live == Live::Changed {
                 return Ok(Braking::Released);
             }
-            if request.order == FilesOrder::Reject {
+            // Every server gets the request. One that held nothing may have a mistake of its own by now.
+            if request.order == FilesOrder::Reject && self.brake.now.is_held {
                 (self.brake.now.is_held, self.brake.now.file) = (false, None);
             }
         }

@@ -320,6 +320,19 @@ fn a_small_deletion_need_not_wait_although_the_rows_were_never_counted() {
 
 #[needs("sqlite3")]
 #[test]
+fn a_file_that_is_replaced_after_a_look_is_not_taken_for_the_one_that_was_seen() {
+    let (holder, other) = pair(TABLES);
+    for server in [holder, other] {
+        assert!(server.copy.file.is_some());
+        assert_eq!(server.copy.file, server.copy.database.identity());
+        fs::copy(server.path(NAME), server.path("new")).unwrap();
+        fs::rename(server.path("new"), server.path(NAME)).unwrap();
+        assert_ne!(server.copy.file, server.copy.database.identity());
+    }
+}
+
+#[needs("sqlite3")]
+#[test]
 fn a_write_to_the_file_that_bypasses_sqlite_is_found() {
     let (mut holder, _) = pair(&format!("{TABLES}; {}; pragma wal_checkpoint(truncate)", STATEMENTS[1]));
     holder.run("create table more (text)");
