@@ -213,9 +213,11 @@ impl Agent {
     /// an essential task ended.
     pub async fn ended(&mut self) -> Option<Memory> {
         tokio::select! {
-            lost = &mut self.worker => lost.ok().flatten(),
-            _ = self.tasks.join_next() => None,
+            lost = &mut self.worker => return lost.ok().flatten(),
+            _ = self.tasks.join_next() => {}
         }
+        // The task that feeds the worker ends with it, and may be seen first.
+        if self.worker.is_finished() { (&mut self.worker).await.ok().flatten() } else { None }
     }
 }
 

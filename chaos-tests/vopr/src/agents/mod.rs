@@ -229,9 +229,11 @@ async fn until_isolated(world: &mut World, rng: &mut Rng) -> io::Result<()> {
 /// Waits until a lost server has been replaced.
 async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     let begun = world.time.ms();
-    // Joint consensus needs both majorities, so losing a node now would stop the mesh.
-    let is_between =
-        |world: &World| !world.views().joint(&world.machines.keys().copied().collect()).is_empty();
+    // Until Raft has counted the new voter and left joint consensus, not every majority of the servers can elect a leader.
+    let is_between = |world: &World| {
+        let (views, all) = (world.views(), world.machines.keys().copied().collect());
+        !views.all_vote(&all) || !views.joint(&all).is_empty()
+    };
     while world.replacements.lost().is_some() || is_between(world) {
         if world.time.ms() - begun > REPLACEMENT_MS {
             let lost = world.replacements.lost();
