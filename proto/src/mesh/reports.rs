@@ -59,6 +59,11 @@ impl Reporter {
         self.incarnation
     }
 
+    /// The place of the next report in this node's chain.
+    pub(super) const fn next_place(&self) -> Place {
+        Place { incarnation: self.incarnation, sequence: self.sequence + 1 }
+    }
+
     fn sign_progress(&mut self, cluster: ClusterId, progress: Progress) -> Signed<Progress> {
         self.progress.take_if(|(signed, _)| *signed != progress);
         let sign = || (progress, self.key.sign(cluster, &progress).expect("four numbers fit"));
@@ -80,8 +85,7 @@ impl Mesh {
 
     /// Sends a report to all peers.
     pub(super) fn report(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let next = Place { incarnation: self.reporter.incarnation, sequence: self.reporter.sequence + 1 };
-        self.run_jobs(now.at, next, out);
+        self.run_jobs(now.at, self.reporter.next_place(), out);
         let mut report = self.compose_report(now);
         if self.state.version >= PROVEN_SINCE {
             report.progress = Some(self.reporter.sign_progress(self.state.cluster, Progress::of(&report)));

@@ -60,6 +60,26 @@ fn running() -> (World, NodeId, NodeId) {
 }
 
 #[test]
+fn a_holder_that_stood_still_stops_serving_writing_and_its_jobs_when_it_withdraws() {
+    let (mut world, holder, _) = running();
+    let mesh = world.node(holder).mesh.take();
+    world.run_ms(12_000);
+    world.isolate(holder, true);
+    world.node(holder).mesh = mesh;
+    world.handle(holder, Event::Timer);
+    let decided = &world.nodes[&holder].decided;
+    assert!(!decided.joined);
+    assert_eq!((decided.serves.len(), decided.written.len(), runs(&world, holder)), (0, 0, false));
+
+    world.isolate(holder, false);
+    world.run_ms(10_000);
+    world.order(Act::Move { endpoint: www(), to: holder });
+    world.run_ms(5_000);
+    assert_eq!(world.holders(), [holder]);
+    assert!(world.nodes[&holder].decided.written.contains(&www()));
+}
+
+#[test]
 fn after_a_move_the_successor_waits_only_until_the_jobs_have_stopped() {
     let (mut world, holder, successor) = running();
     world.order(Act::Move { endpoint: www(), to: successor });

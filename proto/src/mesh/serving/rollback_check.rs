@@ -190,7 +190,18 @@ impl Mesh {
                 ask_at: now,
             };
             out.push(Effect::Task(Task::Withdraw));
+            self.stop_serving_all(now, out);
         }
+    }
+
+    /// Every lease has ended by the time of a withdrawal. But an agent that stood still has not acted on that, and would not until it
+    /// has joined again.
+    fn stop_serving_all(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        for name in self.serving().keys().cloned().collect::<Vec<_>>() {
+            self.stop_serving(&name, out);
+        }
+        self.advance_handovers(now, out);
+        self.run_jobs(now, self.reporter.next_place(), out);
     }
 
     /// The progress that peers will record from this node's next report.
