@@ -47,11 +47,12 @@ fn a_server_is_replaced_although_the_newest_voter_has_missed_its_promotion() {
     assert_eq!(fleet(43_824_231, 1, 18).play(|_| ()).unwrap().failures, []);
 }
 
-/// In the first run, a restored agent's tasks end together. In the second, the faults end before Raft has counted a new voter.
+/// In the first run, an outdated agent's tasks end together. In the second, its disk is full. In the third, the faults end before Raft
+/// has counted a new voter.
 #[needs(release_tier)]
 #[test]
 fn neither_a_rejoining_agent_nor_an_unfinished_promotion_counts_as_a_violation() {
-    for seed in [3_546_428_430, 3_546_428_445] {
+    for seed in [3_546_428_430, 374_108_542, 3_546_428_445] {
         assert_eq!(fleet(seed, 1, 30).play(|_| ()).unwrap().failures, []);
     }
 }

@@ -412,7 +412,7 @@ async fn live(
         }
         tokio::select! {
             beyond = agent.ended() => {
-                if beyond.is_some() && disk.is_copied() {
+                if checker.is_found_outdated(id) && disk.is_copied() {
                     // Its copy announced itself but never joined.
                     disk.mark_outdated();
                 }

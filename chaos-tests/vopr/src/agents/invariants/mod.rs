@@ -49,6 +49,8 @@ struct Invariants {
     joined: BTreeSet<NodeId>,
     /// Those whose copy has ended while they had not joined. Only their next rollback check tells whether it has outdated them.
     doubted: BTreeSet<NodeId>,
+    /// Those whose running agent has found its store outdated.
+    outdated: BTreeSet<NodeId>,
     /// The first violation of each rule, in their order.
     violations: Vec<Violation>,
 }
@@ -120,6 +122,7 @@ impl Checker {
     pub fn started(&self, node: NodeId, term: u64) {
         let mut invariants = self.lock();
         invariants.joined.remove(&node);
+        invariants.outdated.remove(&node);
         invariants.no_rollback.started(node, term);
     }
 
@@ -136,6 +139,12 @@ impl Checker {
     #[must_use]
     pub fn doubts(&self, node: NodeId) -> bool {
         self.lock().doubted.contains(&node)
+    }
+
+    /// Whether the running agent of `node` has found its store outdated, even if its disk could not record that.
+    #[must_use]
+    pub fn is_found_outdated(&self, node: NodeId) -> bool {
+        self.lock().outdated.contains(&node)
     }
 
     /// Whether some node serves the endpoint now.
@@ -247,6 +256,8 @@ impl Witness for Checker {
             });
         } else if matches!(task, Task::Withdraw) {
             self.lock().joined.remove(&node);
+        } else if matches!(task, Task::Rejoin(_)) {
+            self.lock().outdated.insert(node);
         }
     }
 
