@@ -48,6 +48,12 @@ fn a_successor_without_a_vote_reaches_the_holder_although_it_is_bound_to_a_candi
 }
 
 #[test]
+fn a_holder_repeats_its_takeover_although_candidates_have_burned_its_first_epoch() {
+    let ran = world::run(18_226_740_610_142_185_596, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+    assert!(ran.violation.is_none(), "{:?}", ran.violation);
+}
+
+#[test]
 fn two_voter_mode_without_its_rule_makes_two_holders() {
     two_holders_without(Rule::P1);
 }

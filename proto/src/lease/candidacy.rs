@@ -107,6 +107,10 @@ impl Candidacy {
         }
     }
 
+    pub(crate) const fn heard(&self) -> Epoch {
+        self.heard
+    }
+
     /// Waits for a while because the successor `node` is requesting the lease, to avoid a split vote.
     pub(crate) fn hold_back(&mut self, view: &View<'_>, node: NodeId, now: Instant) {
         let Some(plan) = view.plan else { return };

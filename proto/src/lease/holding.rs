@@ -77,6 +77,7 @@ impl Lease {
     /// Sends a renewal, if one is due.
     pub(super) fn hold(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.refresh(now, view);
+        self.outbid(now, view);
         let Some(held_lease) = self.held_lease.as_mut().filter(|held_lease| held_lease.request.ask_at <= now)
         else {
             return;
@@ -116,6 +117,23 @@ impl Lease {
             held_lease.asked = held_lease.asked.max(epoch);
             self.request = Some(LeaseRequest::new(epoch, plan.lease(), now, false));
         }
+    }
+
+    /// Candidates may have burned the epoch that [`Lease::refresh`] requests. Their voters still renew the lease, so nothing else would
+    /// end that request. It gets a whole lease first, so that one hostile voter cannot keep it from succeeding.
+    fn outbid(&mut self, now: Instant, view: &View<'_>) {
+        let (Some(held_lease), Some(request), Some(plan)) =
+            (&mut self.held_lease, &mut self.request, view.valid_plan())
+        else {
+            return;
+        };
+        let heard = self.candidacy.heard();
+        if heard <= request.epoch || now < request.begun.after(request.lease(view)) {
+            return;
+        }
+        let Some(rank) = plan.rank_from(view.me, heard.rank.saturating_add(1)) else { return };
+        held_lease.asked = held_lease.asked.max(plan.epoch(rank));
+        *request = LeaseRequest::new(plan.epoch(rank), plan.lease(), now, false);
     }
 
     /// A plan that was proposed before a takeover may be committed after it. Then the new holder takes over again under

@@ -363,6 +363,18 @@ fn a_newer_plan_for_the_same_holder_changes_the_epoch_without_closing() {
 }
 
 #[test]
+fn a_holder_reaches_a_newer_plan_although_a_needed_voter_has_burned_its_epoch() {
+    let mut mesh = Mesh::new(3, &config(3), &plan(7, &[1, 2, 3]));
+    mesh.run_until(ms(1_000));
+    mesh.kill(3);
+    mesh.peers.get_mut(&node(2)).unwrap().lease.voter.retire_epoch(epoch(8, 1));
+    mesh.commit(&plan(8, &[1, 2, 3]));
+    mesh.run_until(ms(2_000));
+    assert_eq!(mesh.holder(), Some((1, epoch(8, 3))));
+    assert_eq!(mesh.closed(1, epoch(7, 0)), None);
+}
+
+#[test]
 fn a_holder_keeps_serving_while_voters_learn_of_the_new_plan_one_by_one() {
     let mut mesh = Mesh::new(5, &config(5), &plan(5, &[1, 2, 3, 4, 5]));
     mesh.run_until(ms(1_000));
