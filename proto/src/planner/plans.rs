@@ -138,15 +138,18 @@ fn refresh(
     let slower = |successor: &Successor| {
         wanted.iter().any(|seat| seat.node == successor.node && seat.slack_ms > successor.slack_ms)
     };
+    let burned = burned_voters(state, inventory, name, plan);
     let outdated = nodes(&plan.seats) != nodes(&wanted)
         || plan.lease_ms != spec.lease_ms
         // Voters make new promises only under plans newer than the previous configuration (`Config::admits`).
         || plan.index < state.config.index
         || plan.seats.iter().any(slower)
-        || is_burned(state, inventory, name, plan)
+        || burned > 0
         || has_better_successor(inventory, name, spec, plan, &wanted);
-    (outdated && !is_contested(state, inventory, name, plan) && !wanted.is_empty())
-        .then_some((wanted, PlanReason::Refresh))
+    // One of two voters can take over alone. If the other one cannot witness that, the holder must repeat it under a new plan.
+    let has_witnesses = state.config.voters.len().saturating_sub(burned) >= state.config.takeover_quorum();
+    let awaits_record = has_witnesses && is_contested(state, inventory, name, plan);
+    (outdated && !awaits_record && !wanted.is_empty()).then_some((wanted, PlanReason::Refresh))
 }
 
 /// Whether a takeover is in progress. It must be recorded, never overwritten. While most voters have promised
@@ -165,13 +168,13 @@ fn is_contested(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) 
         && inventory.live_reports().any(|report| promises(report, |rank| rank > 0, None))
 }
 
-/// Whether a voter can no longer promise under this plan, because it lost its record of earlier promises.
-fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> bool {
+/// How many voters can no longer promise under this plan, because they lost their records of earlier promises.
+fn burned_voters(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> usize {
     let burned = |lease: &LeaseSeen| {
         lease.endpoint == *name && lease.highest.plan >= plan.index && lease.highest.rank == u32::MAX
     };
-    let mut voters = inventory.reports_of_live(&state.config.voters);
-    voters.any(|report: &Report| report.leases.iter().any(burned))
+    let voters = inventory.reports_of_live(&state.config.voters);
+    voters.filter(|report| report.leases.iter().any(burned)).count()
 }
 
 /// Whether the first successor has been unable to serve for a while, and another node is able.

@@ -2,7 +2,7 @@
 
 use crate::world::{Falsify, World, settled, www};
 use stead_proto::id::NodeId;
-use stead_proto::mesh::{Event, Uplink};
+use stead_proto::mesh::{Event, Now, Uplink};
 use stead_proto::order::Act;
 use stead_proto::plan::Epoch;
 
@@ -310,6 +310,33 @@ fn of_two_the_other_one_serves_what_the_holder_cannot() {
     world.run_ms(1_000);
     world.order(Act::Drain { node: successor, drained: true });
     world.until_served(Some(successor), 10_000);
+}
+
+/// After a reboot, a voter agrees to no epoch of the plans that it knew, so it cannot witness this takeover.
+#[test]
+fn of_two_a_takeover_is_repeated_if_the_other_one_has_rebooted() {
+    let (mut world, first) = settled(2);
+    world.run_ms(60_000);
+    let second = world.nodes.keys().copied().find(|node| *node != first).unwrap();
+    for node in [second, first] {
+        world.order(Act::Drain { node, drained: true });
+        world.run_ms(2_000);
+    }
+    world.crash(first);
+    world.crash(second);
+    world.node(second).records = None;
+    world.run_ms(10_000);
+    world.boot(first);
+    world.boot(second);
+    world.run_ms(30_000);
+    assert_eq!(world.holders(), []);
+
+    world.order(Act::Drain { node: first, drained: false });
+    world.run_ms(30_000);
+    let plan = world.state_at(world.log.len()).plans[&www()].index;
+    let status = world.nodes[&second].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
+    let promised = status.own.lease(&www()).unwrap().promised;
+    assert_eq!(promised.map(|(to, epoch)| (to, epoch.plan)), Some((first, plan)));
 }
 
 #[test]
