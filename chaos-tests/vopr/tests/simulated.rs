@@ -47,6 +47,13 @@ fn a_server_is_replaced_although_the_newest_voter_has_missed_its_promotion() {
     assert_eq!(fleet(43_824_231, 1, 18).play(|_| ()).unwrap().failures, []);
 }
 
+/// One of three servers is lost while another one needs a snapshot, which only the leader has.
+#[needs(release_tier)]
+#[test]
+fn a_snapshot_that_too_few_servers_can_confirm_counts_as_no_violation() {
+    assert_eq!(fleet(2_097_555_932, 1, 30).play(|_| ()).unwrap().failures, []);
+}
+
 /// In the first run, an outdated agent's tasks end together. In the second, its disk is full. In the third, the faults end before Raft
 /// has counted a new voter.
 #[needs(release_tier)]

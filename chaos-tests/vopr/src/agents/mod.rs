@@ -181,6 +181,10 @@ async fn run_faults(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts
 async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &mut Rng) -> io::Result<()> {
     until_isolated(world, rng).await?;
     replace(world, rng).await?;
+    if lacks_witnesses_of_snapshot(world) {
+        world.checker.log_step(|| "too few servers can confirm a snapshot: this needs an operator".into());
+        return Ok(());
+    }
     undrain(world, &mut client).await;
     let mut nodes: Vec<NodeId> = world.machines.keys().copied().collect();
     rng.shuffle(&mut nodes);
@@ -236,6 +240,9 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     };
     while world.replacements.lost().is_some() || is_between(world) {
         if world.time.ms() - begun > REPLACEMENT_MS {
+            if lacks_witnesses_of_snapshot(world) {
+                return Ok(());
+            }
             let lost = world.replacements.lost();
             let state = world.views().newest().map(|(state, _)| (state.config.clone(), state.node_id_max));
             world
@@ -247,6 +254,16 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
         world.supervise(rng)?;
     }
     Ok(())
+}
+
+/// Whether a server was lost while so many others were beyond the reach of the log that no majority has the snapshot that they need.
+/// They rightly refuse it, so nothing is committed any more.
+fn lacks_witnesses_of_snapshot(world: &World) -> bool {
+    let applied: Vec<u64> = world.views().states().iter().map(|(_, state)| state.applied).collect();
+    let newest = applied.iter().copied().max().unwrap_or_default();
+    let current = applied.iter().filter(|index| **index + world.entries_kept() >= newest).count();
+    let all_run = applied.len() == world.machines.len();
+    world.replacements.lost().is_some() && all_run && current <= applied.len() / 2
 }
 
 /// A drained server does not serve, even if it is the last one.

@@ -114,6 +114,11 @@ impl World {
         all_there && settled && !all.iter().any(|id| self.is_untrue(*id) || self.checker.doubts(*id))
     }
 
+    /// How many entries before a snapshot stay in the log.
+    pub(super) const fn entries_kept(&self) -> u64 {
+        self.plan.snapshot_entries / 4
+    }
+
     /// Whether the disk of a server is damaged, or older than its node.
     #[must_use]
     pub fn is_untrue(&self, id: NodeId) -> bool {
@@ -227,7 +232,7 @@ impl World {
             timing: Timing { heartbeat: self.plan.heartbeat, election_timeout: self.plan.election_timeout },
             compaction: Compaction {
                 entries: self.plan.snapshot_entries,
-                keep: self.plan.snapshot_entries / 4,
+                keep: self.entries_kept(),
                 ..Compaction::default()
             },
             healthy: machine.healthy.subscribe(),
