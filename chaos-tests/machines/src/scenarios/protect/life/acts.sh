@@ -2,6 +2,7 @@
 #
 # The site's own script defines: `app`, `proxy` and `database`, which take start, stop or restart; `sql`, which reads its input;
 # `dump`; `crash_app`; `new_code`; `prepare`, which runs once before stead comes; and $uploads.
+# With a database in a container, it also sets $first_write_tries: the manual says to repeat the first write after a restart.
 
 n=$(date +%s)
 # One job leaves a process that always runs. The other takes long, once, on a server that has /run/slow.
@@ -13,6 +14,7 @@ install_crontab() {
     } | crontab -
 }
 until_database_answers() { for _ in $(seq 300); do if echo 'select 1' | sql; then return; fi; sleep 0.2; done; false; }
+first_write() { for _ in $(seq "${first_write_tries:-1}"); do if echo "$1" | sql; then return; fi; sleep 0.2; done; false; }
 new_key() { rm -f /tmp/key /tmp/key.pub; ssh-keygen -q -t ed25519 -N '' -f /tmp/key; cat /tmp/key.pub; }
 upload() { (cd "$uploads" && setpriv --reuid "$(stat -c %u .)" --regid "$(stat -c %g .)" --clear-groups sh -ec "$1"); }
 
@@ -33,7 +35,7 @@ act_crash_of_app() { crash_app; }
 act_deploy() { new_code; app restart; }
 act_deploy_with_migration() { app stop; echo "create table coupons$n (code int)" | sql; new_code; sleep 6; app start; }
 act_deploy_with_failing_migration() { new_code; echo 'alter table nothing add size int' | sql; app restart; }
-act_migrate_after_restart_of_database() { database restart; until_database_answers; echo "create table sizes$n (size int)" | sql; }
+act_migrate_after_restart_of_database() { database restart; until_database_answers; first_write "create table sizes$n (size int)"; }
 act_dump() { dump | gzip > /var/tmp/dump.gz; }
 act_dump_and_restore_a_table() {
     echo 'create table if not exists prices (cents int); insert into prices values (1), (2)' | sql

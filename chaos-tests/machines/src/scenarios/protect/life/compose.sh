@@ -1,4 +1,5 @@
 uploads=/var/lib/docker/volumes/blog_html/_data/wp-content/uploads
+first_write_tries=10
 cd /srv/blog
 prepare() { install_crontab; }
 app() { docker compose "$1" wordpress; }

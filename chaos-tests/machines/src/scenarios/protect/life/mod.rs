@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 const EXTRA_GOAL: Duration = Duration::from_secs(1);
 /// A wait that exceeds its goal by more is a failure.
 const BEYOND_GOAL_MAX: Duration = Duration::from_secs(10);
+/// Requests to a container that is gone can hang. Then the checks fail only by their timeouts, and the proxy stops only by force.
+const HANG_OF_CONTAINER: Duration = Duration::from_secs(10);
 /// What a real server needs for its firmware and kernel. These machines have neither.
 const BOOT_OF_KERNEL: Duration = Duration::from_secs(15);
 const BETWEEN_LOSSES: Duration = Duration::from_secs(60);
@@ -83,7 +85,9 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     let mut failures = day.differences;
     for Miss { line, beyond_goal } in day.misses {
         println!("missed: {line}");
-        if beyond_goal > BEYOND_GOAL_MAX {
+        let is_container_gone = line.starts_with("break_app") && commands.contains("docker rm");
+        let hang = if is_container_gone { HANG_OF_CONTAINER } else { Duration::ZERO };
+        if beyond_goal > BEYOND_GOAL_MAX + hang {
             failures.push(line);
         }
     }

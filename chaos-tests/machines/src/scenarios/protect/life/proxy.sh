@@ -1,4 +1,5 @@
 uploads=/opt/feeds/uploads
+first_write_tries=10
 cd /opt/feeds
 prepare() { install_crontab; }
 app() { docker compose "$1" miniflux; }
