@@ -54,6 +54,12 @@ fn a_holder_repeats_its_takeover_although_candidates_have_burned_its_first_epoch
 }
 
 #[test]
+fn a_holder_finishes_repeating_its_takeover_although_it_has_restarted_under_an_earlier_plan() {
+    let ran = world::run(12_947_335_051_816_617_494, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+    assert!(ran.violation.is_none(), "{:?}", ran.violation);
+}
+
+#[test]
 fn two_voter_mode_without_its_rule_makes_two_holders() {
     two_holders_without(Rule::P1);
 }

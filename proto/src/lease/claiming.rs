@@ -239,6 +239,7 @@ impl Lease {
         self.candidacy.settle();
         let earlier = self.held_lease.take();
         let until = earlier.as_ref().map_or(until, |held_lease| held_lease.until.max(until));
+        let asked = earlier.as_ref().map_or(epoch, |held_lease| held_lease.asked.max(epoch));
         let (output, prolongation) = match earlier {
             Some(earlier) => (Output::Extend { epoch, until }, earlier.prolongation),
             None => (Output::Open { epoch, until }, Prolongation::Unwanted),
@@ -248,7 +249,7 @@ impl Lease {
             request,
             until,
             majority_until,
-            asked: epoch,
+            asked,
             address,
             prolongation,
             unanswered: None,

@@ -76,8 +76,12 @@ impl Lease {
 
     /// Sends a renewal, if one is due.
     pub(super) fn hold(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
+        let asked = self.held_lease.as_ref().map(|held_lease| held_lease.asked);
         self.refresh(now, view);
         self.outbid(now, view);
+        if asked != self.held_lease.as_ref().map(|held_lease| held_lease.asked) {
+            self.remember(out);
+        }
         let Some(held_lease) = self.held_lease.as_mut().filter(|held_lease| held_lease.request.ask_at <= now)
         else {
             return;
@@ -139,11 +143,15 @@ impl Lease {
     /// A plan that was proposed before a takeover may be committed after it. Then the new holder takes over again under
     /// that plan, with this epoch, so that the takeover can be recorded. So does a holder that has declined a move.
     fn repeated_takeover(&self, view: &View<'_>) -> Option<Epoch> {
-        let (held, plan) = (self.held_lease.as_ref()?.request.epoch, view.valid_plan()?);
+        let (held_lease, plan) = (self.held_lease.as_ref()?, view.valid_plan()?);
+        let held = held_lease.request.epoch;
         let is_missed = held.rank > 0 && (plan.origin()..plan.index).contains(&held.plan);
         let is_declined = held.plan < self.declined_order && plan.origin() == self.declined_order;
+        // A restart can lose the reason. But the intended holder may have agreed by then, and would never ask for the lease itself.
+        let is_begun = held.plan < plan.index && held_lease.asked.plan == plan.index;
         let epoch = plan.epoch(plan.rank_from(view.me, 0)?);
-        ((is_missed || is_declined) && self.voter.floor().is_none_or(|floor| epoch > floor)).then_some(epoch)
+        let is_unused = self.voter.floor().is_none_or(|floor| epoch > floor);
+        ((is_missed || is_declined || is_begun) && is_unused).then_some(epoch)
     }
 
     /// Extends the lease as far as the agreements allow.
