@@ -47,6 +47,13 @@ fn a_server_is_replaced_although_the_newest_voter_has_missed_its_promotion() {
     assert_eq!(fleet(43_824_231, 1, 18).play(|_| ()).unwrap().failures, []);
 }
 
+/// The leader is lost just after it has promoted a node. That one has the longest log, and needs a voter that missed the promotion.
+#[needs(release_tier)]
+#[test]
+fn a_new_voter_is_elected_by_a_node_that_missed_its_promotion() {
+    assert_eq!(fleet(3_201_364_258, 1, 30).play(|_| ()).unwrap().failures, []);
+}
+
 /// One of three servers is lost while another one needs a snapshot, which only the leader has.
 #[needs(release_tier)]
 #[test]

@@ -6,6 +6,9 @@
 //! agrees. The pre-vote is not durable and decides no election: votes do, and [`ElectionCertificate`] proves
 //! them.
 //!
+//! **Invariant.** The pre-vote stops no node that Raft would elect. During a change of the voters, nodes disagree on who votes, and the
+//! only one that can win may be new or on its way out. So every node gets an answer (§4.1), and Raft's voters count beside the state's.
+//!
 //! | state | event | next |
 //! |---|---|---|
 //! | idle | leader heard | idle, timer restarted |
@@ -45,7 +48,8 @@ pub enum Message {
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     pub me: NodeId,
-    pub voters: &'a BTreeSet<NodeId>,
+    /// The voters of the replicated state, and those of Raft, which follows it. A majority of either set is enough.
+    pub voters: [&'a BTreeSet<NodeId>; 2],
     /// This node's last log entry.
     pub last: LogPosition,
     /// Whether this node is the leader and has recent contact with a quorum.
@@ -123,13 +127,14 @@ impl Election {
             return;
         }
         self.restart(now);
-        if facts.leading || !facts.able || !facts.voters.contains(&facts.me) {
+        let voters = facts.voters[0] | facts.voters[1];
+        if facts.leading || !facts.able || !voters.contains(&facts.me) {
             return;
         }
         self.round = self.round.wrapping_add(1);
         self.grants = BTreeSet::from([facts.me]);
         let ask = Message::Ask { round: self.round, last: facts.last };
-        let others = facts.voters.iter().filter(|voter| **voter != facts.me);
+        let others = voters.iter().filter(|voter| **voter != facts.me);
         out.extend(others.map(|voter| Output::Send(*voter, ask.clone())));
         self.count(now, facts, out);
     }
@@ -143,9 +148,6 @@ impl Election {
         message: &Message,
         out: &mut Vec<Output>,
     ) {
-        if !facts.voters.contains(&from) {
-            return;
-        }
         match *message {
             Message::Ask { round, last } => {
                 if self.misses_leader(now, facts) && last >= facts.last {
@@ -162,7 +164,8 @@ impl Election {
     }
 
     fn count(&mut self, now: Instant, facts: &Facts<'_>, out: &mut Vec<Output>) {
-        if self.grants.len() > facts.voters.len() / 2 && self.misses_leader(now, facts) {
+        let agrees = |voters: &BTreeSet<NodeId>| voters.intersection(&self.grants).count() > voters.len() / 2;
+        if facts.voters.into_iter().any(agrees) && self.misses_leader(now, facts) {
             self.grants.clear();
             self.restart(now);
             out.push(Output::Campaign);
@@ -204,7 +207,7 @@ mod tests {
     }
 
     fn facts(voters: &BTreeSet<NodeId>, me: u64) -> Facts<'_> {
-        Facts { me: NodeId(me), voters, last: (3, 10), leading: false, able: true }
+        Facts { me: NodeId(me), voters: [voters; 2], last: (3, 10), leading: false, able: true }
     }
 
     fn later(election: &Election) -> Instant {
@@ -239,14 +242,51 @@ mod tests {
     }
 
     #[test]
-    fn an_older_log_and_an_unknown_node_get_no_grant() {
+    fn an_older_log_gets_no_grant() {
         let (voters, mut out) = (voters(), Vec::new());
         let mut election = Election::new(Instant::ZERO, TIMEOUT, 1);
         let old = Message::Ask { round: 1, last: (3, 9) };
         election.message(Instant::ZERO, &facts(&voters, 1), NodeId(2), &old, &mut out);
-        let stranger = Message::Ask { round: 1, last: (9, 9) };
-        election.message(Instant::ZERO, &facts(&voters, 1), NodeId(7), &stranger, &mut out);
         assert_eq!(out, []);
+    }
+
+    #[test]
+    fn a_node_that_missed_a_promotion_answers_the_new_voter() {
+        let (voters, mut out) = (voters(), Vec::new());
+        let mut election = Election::new(Instant::ZERO, TIMEOUT, 1);
+        let ask = Message::Ask { round: 1, last: (3, 15) };
+        election.message(Instant::ZERO, &facts(&voters, 1), NodeId(4), &ask, &mut out);
+        assert_eq!(out, [Output::Send(NodeId(4), Message::Grant { round: 1 })]);
+    }
+
+    /// Whether node 1 campaigns if each of `granting` answers its request.
+    fn campaigns(of_state: &[u64], of_raft: &[u64], granting: &[u64]) -> bool {
+        let [of_state, of_raft] = [of_state, of_raft].map(|ids| ids.iter().copied().map(NodeId).collect());
+        let facts = Facts { voters: [&of_state, &of_raft], ..facts(&of_state, 1) };
+        let (mut election, mut out) = (Election::new(Instant::ZERO, TIMEOUT, 1), Vec::new());
+        let now = later(&election);
+        election.tick(now, &facts, &mut out);
+        for node in granting.iter().copied().map(NodeId) {
+            election.message(now, &facts, node, &Message::Grant { round: 1 }, &mut out);
+        }
+        out.contains(&Output::Campaign)
+    }
+
+    #[test]
+    fn a_node_that_raft_still_counts_campaigns() {
+        assert!(campaigns(&[2, 3, 4], &[1, 2, 3, 4], &[2, 3]), "it may have the longest log");
+        assert!(!campaigns(&[2, 3, 4], &[2, 3, 4], &[2, 3]));
+    }
+
+    #[test]
+    fn a_campaign_does_not_wait_for_a_voter_that_raft_does_not_count_yet() {
+        assert!(campaigns(&[1, 2, 3, 4], &[1, 2, 3], &[2]));
+    }
+
+    #[test]
+    fn grants_of_nodes_without_a_vote_do_not_count() {
+        assert!(!campaigns(&[1, 2, 3], &[1, 2, 3], &[4, 5]));
+        assert!(!campaigns(&[1, 2, 3], &[], &[]), "a node without a log has no voters in Raft");
     }
 
     #[test]

@@ -451,7 +451,8 @@ impl Mesh {
     }
 
     fn carry_election(&self, wanted: Vec<election::Output>, out: &mut Vec<Effect>) {
-        let is_voter = |row: &&Row| self.state.config.voters.contains(&row.report.from);
+        let voters = &self.state.config.voters | &self.raft.voters;
+        let is_voter = |row: &&Row| voters.contains(&row.report.from);
         for output in wanted {
             match output {
                 election::Output::Campaign => {
@@ -465,10 +466,10 @@ impl Mesh {
     }
 }
 
-fn election_facts<'a>(me: NodeId, state: &'a State, raft: &RaftFacts, may: bool) -> election::Facts<'a> {
+fn election_facts<'a>(me: NodeId, state: &'a State, raft: &'a RaftFacts, may: bool) -> election::Facts<'a> {
     election::Facts {
         me,
-        voters: &state.config.voters,
+        voters: [&state.config.voters, &raft.voters],
         last: raft.last,
         leading: raft.leading,
         able: raft.able && may,
