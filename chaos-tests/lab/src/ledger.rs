@@ -131,7 +131,7 @@ pub fn keep_submitting(
 
 fn order_move(director: &LabOperator, through: usize, to: (NodeId, &Name), ledger: &Mutex<Ledger>) {
     let Ok(endpoint) = "www".parse() else { return };
-    let answer = director.order(through, Act::Move { endpoint, to: to.0 });
+    let answer = director.order_once(through, Act::Move { endpoint, to: to.0 });
     if let Ok(Answer::Committed { index, outcome: Outcome::Done }) = answer {
         let mut ledger = lock(ledger);
         ledger.acknowledge(index);
@@ -145,7 +145,7 @@ fn order_version(director: &LabOperator, through: usize, order: u64, ledger: &Mu
     lock(ledger).parents.insert(order, number(&status.state));
     let text = format!("# order {order}\n");
     let act = Act::Apply { base: status.state.site_version, site: Box::new(status.state.site), text };
-    if let Ok(Answer::Committed { index, outcome: Outcome::Site(_) }) = director.order(through, act) {
+    if let Ok(Answer::Committed { index, outcome: Outcome::Site(_) }) = director.order_once(through, act) {
         let mut ledger = lock(ledger);
         ledger.acknowledge(index);
         ledger.acknowledged.insert(order);

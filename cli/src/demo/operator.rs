@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{anyhow, bail};
 use stead_node::base::identity::Identity;
@@ -12,6 +12,10 @@ use stead_proto::id::ClusterId;
 use stead_proto::order::{Act, Order};
 
 use super::socket;
+
+/// An election takes two seconds at most, and a split vote needs another one.
+const ELECTED_WITHIN: Duration = Duration::from_secs(6);
+const SUBMIT_EVERY: Duration = Duration::from_millis(100);
 
 /// An operator with the role `admin`. Clones share the key.
 #[derive(Clone)]
@@ -41,8 +45,20 @@ impl LabOperator {
         Ok(*status)
     }
 
-    /// Signs a command and submits it to node `i`.
+    /// Signs a command and submits it to node `i`. Like the CLI, it waits for a running election.
     pub fn order(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
+        let end = Instant::now() + ELECTED_WITHIN;
+        loop {
+            let answer = self.order_once(i, act.clone())?;
+            if !matches!(answer, Answer::Unavailable { unknown: false, .. }) || Instant::now() >= end {
+                return Ok(answer);
+            }
+            std::thread::sleep(SUBMIT_EVERY);
+        }
+    }
+
+    /// The same, but returns at once if the node cannot take the command.
+    pub fn order_once(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
         loop {
             let unix = SystemTime::now().duration_since(UNIX_EPOCH)?;
             let order = Order { serial: u64::try_from(unix.as_micros())?, act: act.clone() };

@@ -123,10 +123,13 @@ pub fn overrule(stage: &mut LabMesh, way: Way) -> anyhow::Result<CensorResult> {
 /// Tries each honest node until one accepts the command, as the CLI does. A node that rejected this leader in
 /// an earlier run knows no other leader.
 fn submit_to_any(stage: &mut LabMesh, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
+    let operator = stage.operator_handle();
     stage.until("a node accepts the command", TIMEOUT, |stage| {
-        (0..stage.players.len()).filter(|i| *i != leader).find_map(|i| match stage.order(i, act.clone()) {
-            Ok(Answer::Unavailable { unknown: false, .. }) | Err(_) => None,
-            Ok(answer) => Some((i, answer)),
+        (0..stage.players.len()).filter(|i| *i != leader).find_map(|i| {
+            match operator.order_once(i, act.clone()) {
+                Ok(Answer::Unavailable { unknown: false, .. }) | Err(_) => None,
+                Ok(answer) => Some((i, answer)),
+            }
         })
     })
 }

@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
-use stead::demo::socket;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::user_namespace::{Privilege, privilege};
 use stead_deploy::lab::{Family, Topology};
-use stead_node::agent::SOCKET_NAME;
 use stead_node::base::identity::Identity;
-use stead_proto::admin::{Answer, Request, Status};
+use stead_proto::admin::{Answer, Status};
 use stead_proto::id::Name;
-use stead_proto::order::{Act, Order};
+use stead_proto::order::Act;
 
 use super::restrictions::{self, Restriction};
 
@@ -145,16 +143,12 @@ impl TestMesh {
         self.stage.directory.join(directory)
     }
 
-    /// Signs `act` as `who` and gives it to node `i`.
+    /// Signs `act` as the operator with this name, and gives it to node `i`.
     ///
     /// # Errors
     /// If the node does not answer.
-    pub fn order(&self, who: &Identity, i: usize, act: Act) -> anyhow::Result<Answer> {
-        let cluster = self.stage.status(i)?.state.cluster;
-        let unix = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-        let order = Order { serial: u64::try_from(unix.as_micros())?, act };
-        let signed = who.key().sign(cluster, &order)?;
-        socket::ask(&self.home(i)?.join("run").join(SOCKET_NAME), &Request::Submit(signed))
+    pub fn order(&self, name: &str, i: usize, act: Act) -> anyhow::Result<Answer> {
+        self.stage.operator_handle().with_operator_key(self.operator(name)?).order(i, act)
     }
 
     /// Waits until all of `nodes` follow a leader and know their services.

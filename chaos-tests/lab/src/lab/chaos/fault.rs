@@ -86,7 +86,7 @@ impl Fault {
                 let (director, act) =
                     (stage.operator_handle(), Act::Move { endpoint: "www".parse()?, to: id });
                 let through = rng.place(stage.players.len());
-                fault.order = Some(std::thread::spawn(move || director.order(through, act)));
+                fault.order = Some(std::thread::spawn(move || director.order_once(through, act)));
             }
             Kind::AllRestart => {
                 (0..stage.players.len()).try_for_each(|i| stage.kill_agent(i))?;

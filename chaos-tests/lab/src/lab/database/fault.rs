@@ -250,7 +250,7 @@ impl Fault {
             Self::EndpointMoves => {
                 let act = Act::Move { endpoint: "www".parse()?, to: lab.mesh.player(copy)?.id };
                 // An earlier fault may have stopped the mesh.
-                let _refused = lab.mesh.order(2, act);
+                let _refused = lab.mesh.operator_handle().order_once(2, act);
             }
         }
         Ok(())

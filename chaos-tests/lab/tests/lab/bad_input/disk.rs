@@ -80,7 +80,7 @@ fn with_every_disk_full_the_site_is_served_and_writes_are_refused_until_space_is
     (0..3).for_each(|i| fill(&mut scene, i));
     (0..3).for_each(|i| until_disk_is(&mut scene, i, true));
     for i in 0..3 {
-        let answer = scene.stage.order(i, drain(&scene, true)).unwrap();
+        let answer = scene.stage.operator_handle().order_once(i, drain(&scene, true)).unwrap();
         let Answer::Unavailable { why, unknown: false } = answer else { panic!("{answer:?}") };
         assert_says(&why, &["the disk is full", "free some space"]);
     }
@@ -103,7 +103,7 @@ fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
     let leader = scene.stage.until("somebody leads", PATIENCE, |stage| stage.leader()).unwrap();
     fill(&mut scene, leader);
     until_disk_is(&mut scene, leader, true);
-    let answer = scene.stage.order(leader, drain(&scene, true)).unwrap();
+    let answer = scene.stage.operator_handle().order_once(leader, drain(&scene, true)).unwrap();
     println!(
         "FIGURE an order to a leader with a full disk: {answer:?}, leader then {:?}",
         scene.stage.leader()

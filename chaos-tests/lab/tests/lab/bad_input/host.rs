@@ -17,8 +17,7 @@ const C: usize = 2;
 /// Submits the command to move the endpoint to node `to`.
 fn move_to(scene: &mut TestMesh, to: usize) {
     let act = Act::Move { endpoint: scene.endpoint().unwrap(), to: scene.stage.players[to].id };
-    let director = scene.operator("director").unwrap();
-    scene.order(&director, 0, act).unwrap();
+    scene.commit(0, &act).unwrap();
 }
 
 #[needs(root)]
@@ -204,8 +203,7 @@ fn an_address_that_another_host_has_is_not_claimed_until_it_is_free() {
     let text = stead::site_file::write(&site);
     let act =
         Act::Apply { base: scene.stage.status(0).unwrap().state.site_version, site: Box::new(site), text };
-    let director = scene.operator("director").unwrap();
-    scene.order(&director, 0, act).unwrap();
+    scene.commit(0, &act).unwrap();
     for node in 0..3 {
         let trouble = scene.until_status(node, "it says who has the address", |status| {
             status.own.unwell.contains(&NodeFault::AddressTaken).then_some(())?;

@@ -34,11 +34,10 @@ fn of_two_sites_written_against_one_version_the_mesh_takes_one_and_calls_the_oth
     let mut scene = three();
     let base = site_version(&scene);
     let (ours, theirs) = (retitled(&scene, base, "ours"), retitled(&scene, base, "theirs"));
-    let (director, deputy) = (scene.operator("director").unwrap(), scene.operator("deputy").unwrap());
     let answers = std::thread::scope(|scope| {
         let scene = &scene;
-        let race = [(director, 1, ours), (deputy, 2, theirs)]
-            .map(|(who, node, act)| scope.spawn(move || scene.order(&who, node, act).unwrap()));
+        let race = [("director", 1, ours), ("deputy", 2, theirs)]
+            .map(|(who, node, act)| scope.spawn(move || scene.order(who, node, act).unwrap()));
         race.map(|racer| racer.join().unwrap())
     });
     let committed = |outcome: &Outcome| {
@@ -60,7 +59,7 @@ fn an_apply_on_an_older_version_is_refused_with_the_difference() {
     let scene = three();
     let base = site_version(&scene);
     let act = retitled(&scene, base, "somebody else was here");
-    scene.order(&scene.operator("deputy").unwrap(), 0, act).unwrap();
+    scene.order("deputy", 0, act).unwrap();
     let file = scene.stage.directory.join("mine.toml");
     let Act::Apply { text, .. } = retitled(&scene, base, "mine") else { panic!("an apply") };
     std::fs::write(&file, text).unwrap();
@@ -87,7 +86,7 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
     let before = scene.stage.status(0).unwrap().state;
     let drain = Act::Drain { node: scene.stage.players[1].id, drained: true };
     for act in [drain, retitled(&scene, before.site_version, "mine now")] {
-        let answer = scene.order(&watcher, 1, act).unwrap();
+        let answer = scene.order("watcher", 1, act).unwrap();
         let Answer::Committed { outcome: Outcome::Refused(Refusal::Role { name, has, .. }), .. } = answer
         else {
             panic!("{answer:?}")
@@ -109,10 +108,10 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
 #[test]
 fn a_command_of_an_unknown_operator_does_not_reach_the_log() {
     let scene = three();
-    let stranger = Identity::generate().unwrap();
+    let stranger = scene.stage.operator_handle().with_operator_key(Identity::generate().unwrap());
     let before = scene.stage.status(0).unwrap().state.incidents;
     for node in 0..3 {
-        let answer = scene.order(&stranger, node, retitled(&scene, 1, "mine")).unwrap();
+        let answer = stranger.order(node, retitled(&scene, 1, "mine")).unwrap();
         assert_eq!(answer, Answer::Refused(Refusal::UnknownOperator));
     }
     let after = scene.stage.status(0).unwrap().state.incidents;
@@ -133,7 +132,7 @@ fn an_unused_recovery_command_stops_no_node_once_the_log_has_advanced() {
 
     // Use another admin: a later command of the same admin would invalidate the recovery anyway.
     let act = retitled(&scene, before.site_version, "we are well");
-    scene.order(&scene.operator("deputy").unwrap(), 0, act).unwrap();
+    scene.order("deputy", 0, act).unwrap();
     let go_on_together = |status: &Status| {
         let heirs = status.peers.iter().find(|peer| peer.node == heir)?.report.as_ref()?.1.log;
         let own = (status.state.applied, status.state.digest);
