@@ -48,7 +48,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     #[arg(help_heading = GLOBAL_HEADING)]
     pub(crate) color: Color,
-    /// How long to wait for answers, for example 3s [default: 1500ms; 10s for changes]
+    /// How long to wait for answers, for example 3s [default: 1500ms, more on a slow network; 10s for changes]
     #[arg(long, global = true, value_name = "TIME", value_parser = time, help_heading = GLOBAL_HEADING)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -130,23 +130,32 @@ impl Session {
         }
     }
 
-    /// Queries all nodes, and retries briefly while the majority lags behind one voter.
+    /// Queries all nodes. Without `--timeout`, a slow network gets a second, longer try.
+    pub(crate) async fn ask(&self) -> Answers {
+        let asked = async {
+            let answers = self.ask_for_current(self.timeout.unwrap_or(self.ask_within)).await;
+            let may_wait_longer = self.timeout.is_none() && self.ask_within < ASK_PATIENTLY_WITHIN;
+            if may_wait_longer && may_be_too_slow(&answers) {
+                return self.ask_for_current(ASK_PATIENTLY_WITHIN).await;
+            }
+            answers
+        };
+        progress::during("asking all servers", asked).await
+    }
+
+    /// Retries briefly while the majority lags behind one voter.
     ///
     /// A change is acknowledged when the leader has applied it; followers apply it with the leader's next
     /// message. Without the retry, a query right after a change could show the old state.
-    pub(crate) async fn ask(&self) -> Answers {
-        let within = self.timeout.unwrap_or(self.ask_within);
-        let asked = async {
-            let end = Instant::now() + CATCH_UP_WITHIN.min(within);
-            loop {
-                let answers = query_all(&self.access, within).await;
-                if !Agreement::of(&answers).may_be_outdated() || Instant::now() >= end {
-                    return answers;
-                }
-                tokio::time::sleep(CATCH_UP_EVERY).await;
+    async fn ask_for_current(&self, within: Duration) -> Answers {
+        let end = Instant::now() + CATCH_UP_WITHIN.min(within);
+        loop {
+            let answers = query_all(&self.access, within).await;
+            if !Agreement::of(&answers).may_be_outdated() || Instant::now() >= end {
+                return answers;
             }
-        };
-        progress::during("asking all servers", asked).await
+            tokio::time::sleep(CATCH_UP_EVERY).await;
+        }
     }
 
     /// Queries all nodes once, for polling.
@@ -227,6 +236,12 @@ impl Session {
             )),
         }
     }
+}
+
+/// Whether no majority has answered, and no server confirms that the mesh has lost it.
+fn may_be_too_slow(answers: &Answers) -> bool {
+    let mut statuses = answers.values().filter_map(|heard| heard.answer.as_ref().ok());
+    !Agreement::of(answers).quorum && statuses.all(|status| status.leader_fresh)
 }
 
 fn places(global: &Global) -> SearchPaths {
@@ -347,4 +362,39 @@ fn interrupted(session: &Session) -> Failure {
 
 pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use stead_proto::admin::{Answer, Request};
+
+    /// Whether a session finds a majority if the other servers answer only the second time that they are asked.
+    async fn finds_majority(hears_leader: bool, timeout: Option<Duration>) -> bool {
+        let (mut answers, mut rounds) = (sample::healthy(), 0);
+        sample::status(&mut answers, 1).leader_fresh = hears_leader;
+        let agent = sample::agent(move |request| {
+            let node = if let Request::StatusOf(node) = request { node } else { NodeId(1) };
+            rounds += u32::from(node == NodeId(1));
+            if node != NodeId(1) && rounds == 1 {
+                return Answer::Unavailable { why: "no answer in time".into(), unknown: false };
+            }
+            Answer::Status(answers[&node].answer.clone().unwrap())
+        });
+        let global = Global { json: true, context: None, color: Color::Never, timeout };
+        let session = Session::with(agent.access(), Output::json(), &global);
+        Agreement::of(&session.ask().await).quorum
+    }
+
+    #[tokio::test]
+    async fn slow_answers_are_not_taken_for_a_lost_majority() {
+        assert!(finds_majority(true, None).await);
+    }
+
+    #[tokio::test]
+    async fn there_is_no_second_try_after_a_timeout_flag_or_a_confirmed_loss() {
+        assert!(!finds_majority(true, Some(Duration::from_secs(5))).await);
+        assert!(!finds_majority(false, None).await);
+    }
 }
