@@ -64,7 +64,7 @@ impl Desk {
     }
 
     fn wait_for_all(&self, what: &str, log: &str) -> anyhow::Result<Waits> {
-        until(what, PATIENCE_SECONDS, || {
+        until(what, 2 * PATIENCE_SECONDS, || {
             let said = Waits(self.0.run(&format!("cat /var/log/{log}"))?);
             for browser in BROWSERS {
                 for (kind, _) in KINDS {

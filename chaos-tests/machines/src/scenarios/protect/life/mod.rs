@@ -34,13 +34,22 @@ const SEEDS: &str = "0 1 2";
 const AFTER_LOGIN: Duration = Duration::from_secs(60);
 const TWIN: &str = "twin";
 
-/// A site, and the script with the commands that the acts need.
-pub(crate) struct Life(&'static Case, &'static str);
+pub(crate) struct Life {
+    case: &'static Case,
+    /// The script with the commands that the acts need.
+    commands: &'static str,
+    /// How long requests hang after `break_app`.
+    hang: Duration,
+}
 
-pub(crate) const OF_UNIT: Life = Life(&cases::SHOP_BEHIND_NGINX, include_str!("shop.sh"));
-pub(crate) const OF_PHP: Life = Life(&cases::BLOG, include_str!("blog.sh"));
-pub(crate) const OF_COMPOSE: Life = Life(&cases::COMPOSE_BLOG, include_str!("compose.sh"));
-pub(crate) const OF_SHARED_PROXY: Life = Life(&cases::SHARED_PROXY, include_str!("proxy.sh"));
+pub(crate) const OF_UNIT: Life =
+    Life { case: &cases::SHOP_BEHIND_NGINX, commands: include_str!("shop.sh"), hang: Duration::ZERO };
+pub(crate) const OF_PHP: Life =
+    Life { case: &cases::BLOG, commands: include_str!("blog.sh"), hang: Duration::ZERO };
+pub(crate) const OF_COMPOSE: Life =
+    Life { case: &cases::COMPOSE_BLOG, commands: include_str!("compose.sh"), hang: HANG_OF_CONTAINER };
+pub(crate) const OF_SHARED_PROXY: Life =
+    Life { case: &cases::SHARED_PROXY, commands: include_str!("proxy.sh"), hang: HANG_OF_CONTAINER };
 
 struct Day {
     scene: Scene,
@@ -66,7 +75,7 @@ impl Miss {
     }
 }
 
-pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Result<()> {
+pub(crate) fn play(world: &mut World, &Life { case, commands, hang }: &Life) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, case)?;
     let script = [commands, include_str!("acts.sh")].concat();
     scene.web1.run(&format!("{script}\nprepare"))?;
@@ -85,8 +94,7 @@ pub(crate) fn play(world: &mut World, Life(case, commands): &Life) -> anyhow::Re
     let mut failures = day.differences;
     for Miss { line, beyond_goal } in day.misses {
         println!("missed: {line}");
-        let is_container_gone = line.starts_with("break_app") && commands.contains("docker rm");
-        let hang = if is_container_gone { HANG_OF_CONTAINER } else { Duration::ZERO };
+        let hang = if line.starts_with("break_app") { hang } else { Duration::ZERO };
         if beyond_goal > BEYOND_GOAL_MAX + hang {
             failures.push(line);
         }
