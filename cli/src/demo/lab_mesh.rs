@@ -263,12 +263,12 @@ impl LabMesh {
         Ok(())
     }
 
-    /// Begins an absence of an hour, during which a flood isolates a server at once.
+    /// Begins an absence, during which a flood isolates a server at once. It lasts a week, so that no clock jump of a test ends it.
     ///
     /// # Errors
     /// No leader took the command in time.
     pub fn begin_absence(&mut self) -> anyhow::Result<()> {
-        let until_unix_ms = crate::words::now_unix_ms().saturating_add(3_600_000);
+        let until_unix_ms = crate::words::now_unix_ms().saturating_add(7 * 24 * 3_600_000);
         self.until("all nodes know of the absence", STARTUP_TIMEOUT, |mesh| {
             let knows = |i| mesh.status(i).is_ok_and(|status| status.state.absence.is_some());
             if !knows(mesh.leader()?) {

@@ -284,8 +284,8 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     ensure!(compiled.success(), "cc failed");
 
     let releases = || {
-        let count = |name| hosts.on(name, "grep -c endpoint-released /var/log/stead.log || true");
-        NAMES.into_iter().map(count).collect::<anyhow::Result<Vec<_>>>()
+        let lines = |name| hosts.on(name, "grep -B 5 endpoint-released /var/log/stead.log || true");
+        NAMES.into_iter().map(lines).collect::<anyhow::Result<Vec<_>>>()
     };
     let released_before = releases()?;
     let visitor = Visitor::start(&hosts.lab, Route::to(SocketAddr::new(ADDRESS.parse()?, 80)))?;
@@ -298,7 +298,13 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     ensure!(changed.len() == NAMES.len() && changed.iter().all(other), "{upgraded:#}");
     let after = hosts.on("a", "sha256sum < /usr/local/bin/stead")?;
     ensure!(after != before, "the server still has the old binary");
-    ensure!(releases()? == released_before, "the upgrade moved the site\n{}", hosts.logs());
+    let released = releases()?;
+    ensure!(
+        released == released_before,
+        "the upgrade moved the site\n{}\n{}",
+        released.concat(),
+        hosts.logs()
+    );
 
     let visitor = Visitor::start(&hosts.lab, Route::to(SocketAddr::new(ADDRESS.parse()?, 80)))?;
     let begun = Instant::now();
