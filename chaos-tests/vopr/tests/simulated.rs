@@ -54,11 +54,13 @@ fn a_new_voter_is_elected_by_a_node_that_missed_its_promotion() {
     assert_eq!(fleet(3_201_364_258, 1, 30).play(|_| ()).unwrap().failures, []);
 }
 
-/// One of three servers is lost while another one needs a snapshot, which only the leader has.
+/// One of three servers is lost or cut off while another one needs a snapshot, which only the leader has.
 #[needs(release_tier)]
 #[test]
 fn a_snapshot_that_too_few_servers_can_confirm_counts_as_no_violation() {
-    assert_eq!(fleet(2_097_555_932, 1, 30).play(|_| ()).unwrap().failures, []);
+    for seed in [2_097_555_932, 1_980_099_072] {
+        assert_eq!(fleet(seed, 1, 30).play(|_| ()).unwrap().failures, []);
+    }
 }
 
 /// In the first run, an outdated agent's tasks end together. In the second, its disk is full. In the third, the faults end before Raft

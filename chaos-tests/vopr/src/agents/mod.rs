@@ -189,15 +189,15 @@ async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &
     let mut nodes: Vec<NodeId> = world.machines.keys().copied().collect();
     rng.shuffle(&mut nodes);
     let all: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    // A server with an old disk needs all others to rejoin.
-    if world
+    let core: BTreeSet<NodeId> = nodes.iter().copied().take(nodes.len() / 2 + 1).collect();
+    // A server with an old disk needs all others to rejoin. A snapshot needs more witnesses than the rest of a bare majority.
+    let has_old_disk = world
         .machines
         .values()
-        .any(|machine| machine.disk.is_copied() || machine.disk.is_corrupt_or_outdated())
-    {
+        .any(|machine| machine.disk.is_copied() || machine.disk.is_corrupt_or_outdated());
+    if has_old_disk || !core.is_subset(&within_reach_of_log(world)) {
         recover(world, &mut client, &all, rng).await?;
     }
-    let core: BTreeSet<NodeId> = nodes.iter().copied().take(nodes.len() / 2 + 1).collect();
     let apart = |one: &NodeId, other: &NodeId| core.contains(one) != core.contains(other);
     if rng.chance(500_000) {
         let links = nodes.iter().flat_map(|one| nodes.iter().map(|other| (*one, *other)));
@@ -259,11 +259,17 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
 /// Whether a server was lost while so many others were beyond the reach of the log that no majority has the snapshot that they need.
 /// They rightly refuse it, so nothing is committed any more.
 fn lacks_witnesses_of_snapshot(world: &World) -> bool {
-    let applied: Vec<u64> = world.views().states().iter().map(|(_, state)| state.applied).collect();
-    let newest = applied.iter().copied().max().unwrap_or_default();
-    let current = applied.iter().filter(|index| **index + world.entries_kept() >= newest).count();
-    let all_run = applied.len() == world.machines.len();
-    world.replacements.lost().is_some() && all_run && current <= applied.len() / 2
+    let running = world.views().states().len();
+    let all_run = running == world.machines.len();
+    world.replacements.lost().is_some() && all_run && within_reach_of_log(world).len() <= running / 2
+}
+
+/// The running nodes that can catch up without a snapshot.
+fn within_reach_of_log(world: &World) -> BTreeSet<NodeId> {
+    let applied = Vec::from_iter(world.views().states().iter().map(|(node, state)| (*node, state.applied)));
+    let newest = applied.iter().map(|(_, index)| *index).max().unwrap_or_default();
+    let current = applied.into_iter().filter(|(_, index)| index + world.entries_kept() >= newest);
+    current.map(|(node, _)| node).collect()
 }
 
 /// A drained server does not serve, even if it is the last one.
