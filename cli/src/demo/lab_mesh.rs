@@ -256,7 +256,7 @@ impl LabMesh {
         let act = Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() };
         // A busy machine may cost the leader its place.
         let answer = self.until("a leader takes the site", STARTUP_TIMEOUT, |mesh| {
-            let answer = mesh.order(mesh.leader()?, act.clone());
+            let answer = mesh.operator_handle.order_once(mesh.leader()?, act.clone());
             Some(answer).filter(|answer| !matches!(answer, Ok(Answer::Unavailable { unknown: false, .. })))
         })??;
         ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "{answer:?}");

@@ -8,6 +8,7 @@
 //!
 //! **Invariant.** The pre-vote stops no node that Raft would elect. During a change of the voters, nodes disagree on who votes, and the
 //! only one that can win may be new or on its way out. So every node gets an answer (§4.1), and Raft's voters count beside the state's.
+//! A node that has missed an admission cannot reach the new member at all, for a pre-vote or for a vote.
 //!
 //! | state | event | next |
 //! |---|---|---|

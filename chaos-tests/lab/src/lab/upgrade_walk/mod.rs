@@ -304,7 +304,7 @@ impl Walk {
         let stage = self.rehearsal.stage();
         stage.until("the leader accepts the command", TIMEOUT, |stage| {
             let leader = stage.leader()?;
-            let answer = stage.order(leader, act.clone()).ok()?;
+            let answer = stage.operator_handle().order_once(leader, act.clone()).ok()?;
             let is_taken = !matches!(answer, Answer::Unavailable { unknown: false, .. });
             is_taken.then_some(answer)
         })
