@@ -92,6 +92,7 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
         Task::DatabasePeers(peers) => decided.database_peers = peers,
         Task::Jobs(orders) => decided.jobs = orders,
         Task::SendLastChanges(handovers) => decided.handovers = handovers,
+        Task::FindDeployment { .. } => decided.scans += 1,
         Task::Write(endpoints) => decided.written = endpoints,
         Task::Join => {
             decided.joined = true;

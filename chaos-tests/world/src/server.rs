@@ -54,6 +54,8 @@ pub struct Decided {
     pub handovers: BTreeMap<Name, Handover>,
     /// The endpoints whose data it may write.
     pub written: BTreeSet<Name>,
+    /// How often it has asked for a scan of its release. No simulation answers by itself.
+    pub scans: u64,
 }
 
 /// The parts of one server that effects change directly.

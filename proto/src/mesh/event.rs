@@ -15,7 +15,7 @@ use crate::features::notify::{Notification, Undelivered};
 use crate::features::pages::fetch::Fetch;
 use crate::flood::monitor::TrafficSeen;
 use crate::history::HistorySample;
-use crate::id::{Name, NodeId};
+use crate::id::{Digest, Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
 use crate::order::{Act, Order};
@@ -289,6 +289,8 @@ pub enum Task {
     CheckAccess(AccessCheck),
     /// Fetch a page of the site. The result is [`Observation::Page`].
     FetchPage(Box<Fetch>),
+    /// Scan this server's release: has it just changed, and from that of its last sync? The result is [`Observation::Deployed`].
+    FindDeployment { had: Option<Digest> },
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ballot in the DNS record for `host`. The result is [`Event::Swapped`].

@@ -55,6 +55,8 @@ pub enum Observation {
     Configuration(BTreeMap<Name, ConfigurationSeen>),
     /// All copies of databases, and the relay.
     Databases(Box<DatabasesSeen>),
+    /// The result of a [`Task::FindDeployment`].
+    Deployed(bool),
     Files {
         name: Name,
         seen: Box<FilesSeen>,
@@ -250,6 +252,10 @@ impl Mesh {
                 features.placement.take_work(now, is_under_way);
                 Reaction::NONE
             }
+            Observation::Deployed(is_deployed) => {
+                features.placement.take_scan(now, is_deployed);
+                Reaction::NONE
+            }
             Observation::CronJob(is_running) => {
                 features.placement.has_cron_job = is_running;
                 Reaction::NONE
@@ -329,7 +335,7 @@ impl Mesh {
             }
         }
         self.features.jobs = jobs;
-        let has_waited = self.wait_for_faults(now, &mut health);
+        let has_waited = self.wait_for_faults(now, &mut health, out);
         let has_other_waits = self.let_visitors_wait(now);
         if self.health.overrule(health) || has_waited || has_other_waits {
             self.forwarding.expedite();

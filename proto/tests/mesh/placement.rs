@@ -4,6 +4,7 @@ use crate::hosts::state;
 use crate::jobs::{cold, run_until};
 use crate::notifications::{name_recipient, titles};
 use crate::rebuilds::change_site;
+use crate::releases::add_release;
 use crate::world::{World, settled, web, www};
 use stead_proto::features::jobs::spec::{Job, JobTarget};
 use stead_proto::features::placement::Hindrance;
@@ -57,6 +58,23 @@ fn the_wait_begins_when_the_operator_leaves() {
     world.handle(holder, Observation::Work(false).into());
     assert!((60_000..61_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
     assert!(state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder)));
+}
+
+#[test]
+fn a_fault_waits_for_a_scan_of_the_release_and_gets_a_minute_after_a_deployment() {
+    for (answer, expected_ms) in [(Some(false), 0), (None, 3_000), (Some(true), 60_000)] {
+        let (mut world, holder) = patient(Patience::Ms(1_000));
+        add_release(&mut world);
+        world.run_ms(1_000);
+        world.service(holder, false);
+        assert_eq!(ms_until_moved(&mut world, holder, 2_000), 2_000);
+        if let Some(is_deployed) = answer {
+            world.handle(holder, Observation::Deployed(is_deployed).into());
+        }
+        let waited_ms = ms_until_moved(&mut world, holder, 90_000);
+        assert!((expected_ms..expected_ms + 1_500).contains(&waited_ms), "{answer:?}: {waited_ms}");
+        assert_eq!(world.node(holder).decided.scans, 1);
+    }
 }
 
 #[test]

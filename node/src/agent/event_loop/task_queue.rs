@@ -49,6 +49,7 @@ impl TaskQueue {
             Task::Check(_)
             | Task::CheckAccess(_)
             | Task::FetchPage(_)
+            | Task::FindDeployment { .. }
             | Task::Swap { .. }
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }

@@ -12,7 +12,7 @@ use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::{Notification, Undelivered};
 use stead_proto::features::pages::fetch::{Fetch, Fetched};
-use stead_proto::id::NodeId;
+use stead_proto::id::{Digest, NodeId};
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
@@ -82,6 +82,7 @@ impl Worker {
                 Task::Check(check) => self.run_check(check),
                 Task::CheckAccess(check) => self.check_access(check),
                 Task::FetchPage(fetch) => self.fetch_page(*fetch),
+                Task::FindDeployment { had } => self.find_deployment(had),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => {
                     self.links.certificate_claims.offer(node, *claim)
@@ -229,6 +230,14 @@ impl Worker {
         tokio::spawn(async move {
             let result = pages::fetch(&state.site, &fetch, &data_dir).await;
             let _ = events.send(Observation::Page(Box::new(Fetched { fetch, result })).into()).await;
+        });
+    }
+
+    fn find_deployment(&self, had: Option<Digest>) {
+        let (comparisons, events) = (self.links.comparisons.clone(), self.events.clone());
+        tokio::spawn(async move {
+            let is_deployed = comparisons.is_just_deployed(had).await;
+            let _ = events.send(Observation::Deployed(is_deployed).into()).await;
         });
     }
 

@@ -14,7 +14,7 @@ use stead_proto::mesh::Observation;
 use stead_proto::report::Report;
 use stead_proto::roster::bounded_text;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::peers::Peer;
 use super::scans::{Scans, in_background};
@@ -28,6 +28,8 @@ const PAUSE_PER_WORK: u32 = 100;
 const REQUESTS_MAX: usize = 4;
 /// Less than the CLI waits, which then asks again.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// An older change does not explain a fault.
+const DEPLOYMENT_LASTS: Duration = Duration::from_secs(60);
 
 type Request = (NodeId, oneshot::Sender<Comparison>);
 
@@ -49,6 +51,12 @@ impl Requests {
             answer.await.ok()
         };
         self.unfinished.wait(other, ANSWER_WITHIN, ask).await.flatten()
+    }
+
+    /// Whether the release has just changed, to another one than `had`. It has not if it cannot be listed.
+    pub(crate) async fn is_just_deployed(&self, had: Option<Digest>) -> bool {
+        let Ok(Ok(scan)) = timeout(DEPLOYMENT_LASTS, self.scans.fresh()).await else { return false };
+        Some(scan.fingerprint) != had && self.scans.has_changed_within(DEPLOYMENT_LASTS)
     }
 
     /// The part of the status that names a path which a sync does not copy fully.

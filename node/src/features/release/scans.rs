@@ -44,6 +44,8 @@ pub(super) struct Scans {
     wanted: watch::Sender<u64>,
     /// The last scan, and the count when it began.
     done: watch::Sender<Option<(u64, Scan)>>,
+    /// The last fingerprint, and when it was found in the place of another.
+    newest: watch::Sender<Option<(Digest, Option<Instant>)>>,
     of_peers: Unfinished<Scan>,
     /// The scan that each peer was last told of. The next one may end before that peer has read the listing.
     announced: watch::Sender<BTreeMap<NodeId, Arc<Scanned>>>,
@@ -80,6 +82,10 @@ impl Scans {
         self.done.borrow().clone().map(|(_, scan)| scan)
     }
 
+    pub(super) fn has_changed_within(&self, span: Duration) -> bool {
+        self.newest.borrow().and_then(|(_, changed_at)| changed_at).is_some_and(|at| at.elapsed() < span)
+    }
+
     pub(super) fn note_announced(&self, peer: NodeId, scanned: &Arc<Scanned>) {
         self.announced.send_modify(|all| drop(all.insert(peer, Arc::clone(scanned))));
     }
@@ -90,6 +96,13 @@ impl Scans {
 
     /// `count` is that of the requests when the scan began.
     pub(super) fn note_end(&self, count: u64, scanned: Result<Scanned, Error>) {
+        if let Ok(Scanned { fingerprint, .. }) = scanned {
+            self.newest.send_modify(|newest| {
+                if newest.is_none_or(|(earlier, _)| earlier != fingerprint) {
+                    *newest = Some((fingerprint, newest.map(|_| Instant::now())));
+                }
+            });
+        }
         self.done.send_replace(Some((count, scanned.map(Arc::new).map_err(Arc::new))));
     }
 
@@ -143,4 +156,29 @@ async fn scan(scanner: &mut Scanner, state: &State, store: &Store) -> Result<Sca
         blob: blob_of(&encoded),
         encoded,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_another_fingerprint_is_a_change_and_it_grows_old() {
+        let (scans, minute) = (Scans::default(), Duration::from_secs(60));
+        let is_changed_after = |byte: Option<u8>| {
+            let scanned = byte.map(|byte| Scanned {
+                fingerprint: [byte; 32],
+                lack: None,
+                incomplete: None,
+                blob: blob_of(&[]),
+                encoded: Vec::new(),
+            });
+            scans.note_end(0, scanned.ok_or(Error::Crashed));
+            scans.has_changed_within(minute)
+        };
+        assert_eq!([Some(1), None, Some(1)].map(is_changed_after), [false; 3]);
+        assert_eq!([Some(2), Some(2)].map(is_changed_after), [true; 2]);
+        sleep(minute).await;
+        assert!(!is_changed_after(Some(2)));
+    }
 }

@@ -9,6 +9,8 @@ use alloc::collections::BTreeMap;
 const RETURNS_MAX: u8 = 2;
 /// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
 const START_AFTER_WORK: Span = Span::from_ms(60_000);
+/// A scan of the release can hang, as with a Docker that does not answer.
+const SCAN_WAIT_MAX: Span = Span::from_ms(5_000);
 /// A move would end a running cron job, such as a dump. But some of them never end.
 const CRON_JOB_WAIT_MAX: Span = Span::from_ms(3_600_000);
 
@@ -16,6 +18,8 @@ const CRON_JOB_WAIT_MAX: Span = Span::from_ms(3_600_000);
 pub(crate) struct OwnPlacement {
     /// Until when somebody was at work on this server; [`Instant::NEVER`] while he is.
     worked_until: Instant,
+    /// Until when a scan is awaited that tells whether a deployment has caused a fault.
+    scan_awaited_until: Instant,
     pub(crate) has_cron_job: bool,
     held: BTreeMap<Name, Held>,
 }
@@ -45,6 +49,25 @@ impl OwnPlacement {
         self.worked_until = if is_under_way { Instant::NEVER } else { self.worked_until.min(now) };
     }
 
+    /// Whether this condition begins a fault of an endpoint that has worked here.
+    pub(crate) fn is_new_fault(&self, endpoint: &Name, condition: Condition) -> bool {
+        let held = self.held.get(endpoint);
+        condition == Condition::Fails
+            && held.is_some_and(|held| held.has_worked && held.failing_since.is_none())
+    }
+
+    pub(crate) fn await_scan(&mut self, now: Instant) {
+        self.scan_awaited_until = now.after(SCAN_WAIT_MAX);
+    }
+
+    /// A deployment counts as work that has just ended. One by a webhook or by cron has no login.
+    pub(crate) fn take_scan(&mut self, now: Instant, is_deployed: bool) {
+        self.scan_awaited_until = Instant::ZERO;
+        if is_deployed {
+            self.worked_until = self.worked_until.max(now);
+        }
+    }
+
     pub(crate) fn retain(&mut self, is_held: impl Fn(&Name) -> bool) {
         self.held.retain(|name, _| is_held(name));
     }
@@ -65,8 +88,10 @@ impl OwnPlacement {
             held.first_work_ended = work_ended;
         }
         let is_starting = held.first_work_ended.is_some_and(|at| now.since(at) < START_AFTER_WORK);
-        held.has_waited = (now.since(since.max(self.worked_until)) >= patience && !is_starting)
-            || now.since(since) >= WAIT_MAX;
+        let is_scanning = now < self.scan_awaited_until;
+        held.has_waited =
+            (now.since(since.max(self.worked_until)) >= patience && !is_starting && !is_scanning)
+                || now.since(since) >= WAIT_MAX;
     }
 
     /// Whether a fault has had its time.

@@ -4,7 +4,7 @@ use crate::features::placement::observed::Condition;
 use crate::features::release::Comparison;
 use crate::id::{Name, NodeId};
 use crate::lease::Readiness;
-use crate::mesh::{Effect, Mesh};
+use crate::mesh::{Effect, Mesh, Task};
 use crate::report::ServiceSeen;
 use crate::site::EndpointSpec;
 use crate::text::bounded_text;
@@ -13,12 +13,24 @@ use alloc::{collections::BTreeMap, format, vec::Vec};
 
 impl Mesh {
     /// While a fault has not had its time, its services are only ailing in `health`. Returns whether a wait has ended.
-    pub(crate) fn wait_for_faults(&mut self, now: Instant, health: &mut BTreeMap<Name, ServiceSeen>) -> bool {
+    pub(crate) fn wait_for_faults(
+        &mut self,
+        now: Instant,
+        health: &mut BTreeMap<Name, ServiceSeen>,
+        out: &mut Vec<Effect>,
+    ) -> bool {
         let (state, held) = (self.state.clone(), Vec::from_iter(self.serving().keys().cloned()));
         self.features.placement.retain(|name| held.contains(name));
         let mut has_ended = false;
         for (name, spec) in state.site.endpoints.iter().filter(|(name, _)| held.contains(name)) {
             let (condition, was_waiting) = (self.condition(name, spec, health), self.waits(name));
+            if was_waiting
+                && state.has_release(self.me)
+                && self.features.placement.is_new_fault(name, condition)
+            {
+                self.features.placement.await_scan(now);
+                out.push(Effect::Task(Task::FindDeployment { had: state.release_had_by(self.me) }));
+            }
             self.features.placement.follow(now, name, condition, state.patience(name).unwrap_or(Span::ZERO));
             if !self.waits(name) {
                 has_ended |= was_waiting;

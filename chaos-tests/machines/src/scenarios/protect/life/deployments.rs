@@ -13,11 +13,12 @@ use std::time::{Duration, Instant};
 
 const ROUNDS: u64 = 30;
 const CUT_WITHIN_MS: u64 = 8_000;
-/// After it, the code of any earlier round fails at each write.
+/// After it, the code of any earlier round fails at each write. Nobody is logged in, and one restart takes longer than a move.
 const DEPLOY: &str = r#"
     PGPASSWORD=shop psql --quiet --host 127.0.0.1 shop shop --command "alter table orders drop if exists round$((ROUND - 1))" \
         --command "alter table orders add round$ROUND int not null default 0" --command "alter table orders alter round$ROUND drop default"
     sed -i -E "s/orders \(text.*\) values \(.*\)\"/orders (text, round$ROUND) values (%s, 1)\"/" /srv/shop/urls.py
+    if [ "$ROUND" = 2 ]; then systemctl stop shop; sleep 15; fi
     systemctl restart shop"#;
 
 pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
@@ -50,7 +51,8 @@ impl Scene {
     ) -> anyhow::Result<Duration> {
         let (holder, standby, laptop) =
             (world.machine(holder)?.shell()?, world.machine(standby)?.shell()?, &self.laptop);
-        holder.run(&format!("ROUND={round}{DEPLOY}"))?;
+        let name = holder.run(&format!("ROUND={round}{DEPLOY}; hostname"))?;
+        ensure!(laptop.status(super::HOLDER)? == name.trim(), "the deployment has moved the site");
         let (begun, is_there) =
             (Instant::now(), || standby.run(&format!("grep 'round{round})' /srv/shop/urls.py")));
         std::thread::scope(|threads| {
