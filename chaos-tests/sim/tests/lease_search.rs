@@ -60,6 +60,12 @@ fn a_holder_finishes_repeating_its_takeover_although_it_has_restarted_under_an_e
 }
 
 #[test]
+fn a_holder_is_asked_to_step_down_although_a_restart_has_made_it_forget_its_newer_request() {
+    let ran = world::run(14_710_597_002_193_444_785, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+    assert!(ran.violation.is_none(), "{:?}", ran.violation);
+}
+
+#[test]
 fn two_voter_mode_without_its_rule_makes_two_holders() {
     two_holders_without(Rule::P1);
 }

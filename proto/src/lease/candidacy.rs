@@ -36,7 +36,7 @@ pub(crate) struct Candidacy {
     plan_attempts: u64,
     /// The successor that the last release named.
     named: Option<NodeId>,
-    /// The holder according to the voters, and the end of their promises.
+    /// The holder according to the voters or to its renewals, and the end of the promises.
     holder: Option<(NodeId, Instant)>,
     others_turn: Option<Turn>,
     /// The time of the last attempt, if it got no answer. No request is sent until a voter is heard again.
@@ -125,7 +125,17 @@ impl Candidacy {
         self.holder = Some((holder, until));
     }
 
-    /// Whether `node` is the holder that a refusal named.
+    /// Records that the voter has agreed to `epoch`. A holder that keeps renewing a lease of an earlier plan than its promise has
+    /// forgotten its newer request in a restart. That promise would keep this node from ever asking it to step down.
+    pub(crate) fn hear_renewal(&mut self, view: &View<'_>, voter: &Voter, epoch: Epoch, now: Instant) {
+        let (Some(plan), Some(promise)) = (view.plan, voter.promise()) else { return };
+        let has_had_time = now >= self.since.after(view.lease(plan.lease()).times(2));
+        if epoch.plan < promise.epoch.plan && has_had_time {
+            self.hear_holder(promise.to, promise.end());
+        }
+    }
+
+    /// Whether `node` is the holder that a refusal or a renewal named.
     pub(crate) fn believes_holder(&self, node: NodeId) -> bool {
         self.holder.is_some_and(|(holder, _)| holder == node)
     }

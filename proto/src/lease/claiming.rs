@@ -39,6 +39,7 @@ impl Lease {
         let verdict = self.verdict(now, view, from, ask, out);
         if verdict == Verdict::Agreed {
             self.candidacy.settle();
+            self.candidacy.hear_renewal(view, &self.voter, ask.epoch, now);
             self.remember(out);
         }
         if view.votes() {
