@@ -289,8 +289,9 @@ pub enum Task {
     CheckAccess(AccessCheck),
     /// Fetch a page of the site. The result is [`Observation::Page`].
     FetchPage(Box<Fetch>),
-    /// Scan this server's release: has it just changed, and from that of its last sync? The result is [`Observation::Deployed`].
-    FindDeployment { had: Option<Digest> },
+    /// Has somebody stopped a job of the endpoint, or has this server's release just changed from `had`, that of its last sync?
+    /// The result is [`Observation::Deployed`].
+    FindDeployment { endpoint: Name, had: Option<Digest> },
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ballot in the DNS record for `host`. The result is [`Event::Swapped`].

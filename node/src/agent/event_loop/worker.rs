@@ -12,7 +12,7 @@ use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
 use stead_proto::features::notify::{Notification, Undelivered};
 use stead_proto::features::pages::fetch::{Fetch, Fetched};
-use stead_proto::id::{Digest, NodeId};
+use stead_proto::id::{Digest, Name, NodeId};
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
@@ -30,7 +30,7 @@ use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::base::clock;
 use crate::base::identity::Identity;
 use crate::consensus::Consensus;
-use crate::features::{Links, fence, notify, pages};
+use crate::features::{Links, fence, notify, pages, placement};
 use crate::{dns, log_events, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
@@ -82,7 +82,7 @@ impl Worker {
                 Task::Check(check) => self.run_check(check),
                 Task::CheckAccess(check) => self.check_access(check),
                 Task::FetchPage(fetch) => self.fetch_page(*fetch),
-                Task::FindDeployment { had } => self.find_deployment(had),
+                Task::FindDeployment { endpoint, had } => self.find_deployment(endpoint, had),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => {
                     self.links.certificate_claims.offer(node, *claim)
@@ -233,10 +233,12 @@ impl Worker {
         });
     }
 
-    fn find_deployment(&self, had: Option<Digest>) {
+    fn find_deployment(&self, endpoint: Name, had: Option<Digest>) {
+        let state = self.states.borrow().clone();
         let (comparisons, events) = (self.links.comparisons.clone(), self.events.clone());
         tokio::spawn(async move {
-            let is_deployed = comparisons.is_just_deployed(had).await;
+            let is_deployed = placement::has_stopped_job(&state.site, &endpoint).await
+                || comparisons.is_just_deployed(had).await;
             let _ = events.send(Observation::Deployed(is_deployed).into()).await;
         });
     }

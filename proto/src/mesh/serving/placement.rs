@@ -29,7 +29,8 @@ impl Mesh {
                 && self.features.placement.is_new_fault(name, condition)
             {
                 self.features.placement.await_scan(now);
-                out.push(Effect::Task(Task::FindDeployment { had: state.release_had_by(self.me) }));
+                let had = state.release_had_by(self.me);
+                out.push(Effect::Task(Task::FindDeployment { endpoint: name.clone(), had }));
             }
             self.features.placement.follow(now, name, condition, state.patience(name).unwrap_or(Span::ZERO));
             if !self.waits(name) {

@@ -13,12 +13,19 @@ use std::time::{Duration, Instant};
 
 const ROUNDS: u64 = 30;
 const CUT_WITHIN_MS: u64 = 8_000;
-/// After it, the code of any earlier round fails at each write. Nobody is logged in, and one restart takes longer than a move.
+/// After it, the code of any earlier round fails at each write. Nobody is logged in.
+///
+/// In two rounds the application is down for longer than a move takes: once it crashes after the code has changed, and once it is
+/// stopped before.
 const DEPLOY: &str = r#"
+    if [ "$ROUND" = 3 ]; then systemctl stop shop; sleep 15; fi
     PGPASSWORD=shop psql --quiet --host 127.0.0.1 shop shop --command "alter table orders drop if exists round$((ROUND - 1))" \
         --command "alter table orders add round$ROUND int not null default 0" --command "alter table orders alter round$ROUND drop default"
     sed -i -E "s/orders \(text.*\) values \(.*\)\"/orders (text, round$ROUND) values (%s, 1)\"/" /srv/shop/urls.py
-    if [ "$ROUND" = 2 ]; then systemctl stop shop; sleep 15; fi
+    if [ "$ROUND" = 2 ]; then
+        chmod 0 /usr/bin/gunicorn; systemctl kill --signal KILL shop; sleep 15
+        chmod 755 /usr/bin/gunicorn; systemctl reset-failed shop
+    fi
     systemctl restart shop"#;
 
 pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
@@ -49,10 +56,9 @@ impl Scene {
         [holder, standby]: [&str; 2],
         round: u64,
     ) -> anyhow::Result<Duration> {
-        let (holder, standby, laptop) =
-            (world.machine(holder)?.shell()?, world.machine(standby)?.shell()?, &self.laptop);
-        let name = holder.run(&format!("ROUND={round}{DEPLOY}; hostname"))?;
-        ensure!(laptop.status(super::HOLDER)? == name.trim(), "the deployment has moved the site");
+        let (standby, laptop) = (world.machine(standby)?.shell()?, &self.laptop);
+        world.machine(holder)?.shell()?.run(&format!("ROUND={round}{DEPLOY}"))?;
+        ensure!(laptop.status(super::HOLDER)? == holder, "the deployment has moved the site");
         let (begun, is_there) =
             (Instant::now(), || standby.run(&format!("grep 'round{round})' /srv/shop/urls.py")));
         std::thread::scope(|threads| {
