@@ -63,6 +63,13 @@ fn a_snapshot_that_too_few_servers_can_confirm_counts_as_no_violation() {
     }
 }
 
+/// Two of the four voters that a server knows are replaced while it is down, so it can never join again.
+#[needs(release_tier)]
+#[test]
+fn a_server_that_knows_too_few_of_the_voters_is_replaced() {
+    assert_eq!(fleet(321_137_490, 1, 30).play(|_| ()).unwrap().failures, []);
+}
+
 /// In the first run, an outdated agent's tasks end together. In the second, its disk is full. In the third, the faults end before Raft
 /// has counted a new voter.
 #[needs(release_tier)]

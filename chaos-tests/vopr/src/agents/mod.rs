@@ -181,6 +181,10 @@ async fn run_faults(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts
 async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &mut Rng) -> io::Result<()> {
     until_isolated(world, rng).await?;
     replace(world, rng).await?;
+    if let Some(node) = left_behind(world) {
+        world.lose(node, rng)?;
+        replace(world, rng).await?;
+    }
     if lacks_witnesses_of_snapshot(world) {
         world.checker.log_step(|| "too few servers can confirm a snapshot: this needs an operator".into());
         return Ok(());
@@ -254,6 +258,19 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
         world.supervise(rng)?;
     }
     Ok(())
+}
+
+/// A node that was away while half of its voters or more were replaced. It rightly trusts none of the new ones, so the operator has to
+/// replace it too, once the last replacement is done.
+fn left_behind(world: &World) -> Option<NodeId> {
+    if world.replacements.lost().is_some() {
+        return None;
+    }
+    let knows_too_few = |state: &State| {
+        let remaining = state.config.voters.iter().filter(|voter| world.machines.contains_key(voter));
+        remaining.count() <= state.config.voters.len() / 2
+    };
+    world.views().states().into_iter().find(|(_, state)| knows_too_few(state)).map(|(node, _)| node)
 }
 
 /// Whether a server was lost while so many others were beyond the reach of the log that no majority has the snapshot that they need.
