@@ -138,14 +138,15 @@ impl Mesh {
         Some(row.received.before(Span::from_ms(down_ms.into())))
     }
 
-    /// The node that reports serving the endpoint, and when it was last heard.
+    /// The node that reports serving the endpoint, and when it was last heard. A node that waits to join serves nothing, whatever
+    /// its last report says, so its questions do not count.
     fn seen_holder(&self, now: Instant, name: &Name) -> Option<(NodeId, Epoch, Instant)> {
         if let Some(serving) = self.serving().get(name) {
             return Some((self.me, serving.epoch, now));
         }
         let says = |(node, row): (&NodeId, &crate::liveness::Row)| {
             let lease = row.report.lease(name)?;
-            Some((*node, lease.holding?, self.peer_table.heard(*node)?))
+            Some((*node, lease.holding?, self.joining.heard_joined(*node)?))
         };
         self.peer_table.rows().iter().filter_map(says).max_by_key(|(_, epoch, heard)| (*heard, *epoch))
     }

@@ -75,6 +75,27 @@ fn the_loss_of_the_holder_and_its_return_are_one_notification_and_one_all_clear(
     assert_eq!([first.urgent, last.urgent], [false; 2], "visitors have waited for less than a second");
 }
 
+/// The last report of that server still says that it serves.
+#[test]
+fn a_former_holder_that_is_slow_to_join_again_is_no_outage() {
+    let (mut world, holder) = with_recipient();
+    world.crash(holder);
+    let (successor, _) = world.until_served(Some(holder), 3_000);
+    // A leader that serves needs no reports to know it.
+    world.leader = (1..=3).map(NodeId).find(|id| ![holder, successor].contains(id));
+    world.tell_raft();
+    world.run_ms(MINUTES_10);
+    world.net.deaf.insert(holder);
+    world.boot(holder);
+    world.publish();
+    world.run_ms(30_000);
+    world.net.deaf.clear();
+    world.run_ms(MINUTES_10);
+
+    let [_, last] = &arrived(&world)[..] else { panic!("{}", transcript(&world)) };
+    assert!(last.text.contains("no new outage was measured"), "{}", transcript(&world));
+}
+
 #[test]
 fn an_outage_is_urgent_within_half_a_minute_and_its_all_clear_has_its_length() {
     let (mut world, _) = with_recipient();

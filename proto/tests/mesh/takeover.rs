@@ -263,6 +263,22 @@ fn surviving_nodes_record_the_outage_in_their_history() {
 }
 
 #[test]
+fn a_holder_that_restarts_and_cannot_join_does_not_end_the_outage_in_the_history() {
+    let (mut world, holder) = settled(3);
+    let mut others = (1..=3).map(NodeId).filter(|id| *id != holder);
+    let (lost, observer) = (others.next().unwrap(), others.next().unwrap());
+    world.run_ms(10_000);
+    world.crash(lost);
+    world.crash(holder);
+    world.net.deaf.insert(holder);
+    world.boot(holder);
+    world.run_ms(30_000);
+    assert_eq!(world.holders(), []);
+    let missed = world.nodes[&observer].unserved_ms;
+    assert!(missed >= 28_000, "{missed} ms");
+}
+
+#[test]
 fn an_ordered_move_records_only_a_brief_outage() {
     let (mut world, holder) = settled(3);
     let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();

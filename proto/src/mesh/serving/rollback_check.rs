@@ -13,10 +13,10 @@
 //! A node that loses contact with a majority repeats the check, because its peers may have accepted another
 //! machine in its place ([`crate::memory::RollbackCheck`]).
 //!
-//! Deliberately absent: a way around voters that never answer. If most voters that a node knows were replaced
-//! while it was away, it waits until an operator adds it again, and the mesh continues without it. The new
-//! voters cannot prove their role: an attacker with a few old keys could present a fake mesh and make the
-//! node serve there.
+//! Deliberately absent: a way around voters that never answer. If half of the voters that a node knows were
+//! replaced while it was away, it waits until an operator adds it again, and the mesh continues without
+//! it. The new voters cannot prove their role: an attacker with a few old keys could present a fake mesh and
+//! make the node serve there.
 //!
 //! Also absent: requiring two matching answers before a store counts as old. In a mesh of three, only one
 //! peer may be up.
@@ -118,6 +118,11 @@ impl Joining {
         self.heard_joined.insert(peer, now);
     }
 
+    /// When `peer` last sent something that only a joined node sends.
+    pub(crate) fn heard_joined(&self, peer: NodeId) -> Option<Instant> {
+        self.heard_joined.get(&peer).copied()
+    }
+
     /// Remembers how far a peer has got.
     pub(crate) fn take_report(&mut self, report: &Report, out: &mut Vec<Effect>) {
         if self.memories.saw(report, &self.recent_states) {
@@ -176,7 +181,7 @@ impl Mesh {
     pub(crate) fn withdraw_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let voters = &self.state.config.voters;
         let hears =
-            |voter: &NodeId| self.joining.heard_joined.get(voter).is_some_and(|at| now.since(*at) < PATIENCE);
+            |voter: &NodeId| self.joining.heard_joined(*voter).is_some_and(|at| now.since(at) < PATIENCE);
         let heard = voters.iter().filter(|voter| **voter == self.me || hears(voter)).count();
         let may_go_on = self.state.config.may_hold_alone(self.me)
             || voters.len() - heard < one_of_each_majority(self.me, voters)
