@@ -1,5 +1,5 @@
 //! Strips the released program, which `strip` in a profile does not do where its package has a profile of its own
-//! (cargo 1.95).
+//! (cargo 1.100).
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

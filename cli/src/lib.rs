@@ -52,7 +52,6 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Runs `stead` with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     run(std::env::args_os().collect()).into()
 }

@@ -616,10 +616,15 @@ async fn only_a_leader_takes_proposals_and_only_such_as_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partitioned_leader_collects_a_bounded_backlog() {
+async fn a_leader_that_cannot_commit_collects_a_bounded_backlog() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
-    cluster.partition(1);
+    cluster.write(1, "before").await;
+    cluster.agree().await;
+    // They still answer heartbeats.
+    for follower in [2, 3] {
+        cluster.disks[&follower].set_full(Space::Full);
+    }
     let old = cluster.node(1);
     let mut refused = false;
     for _ in 0..2_000 {

@@ -536,7 +536,7 @@ fn dropped_sensors_leave_nothing_behind_and_others_programs_alone() {
             assert_eq!(shortfalls, []);
             let attached = || {
                 [TcAttachType::Ingress, TcAttachType::Egress]
-                    .map(|side| SchedClassifier::query_tcx("uplink", side).unwrap().1.len())
+                    .map(|side| SchedClassifier::query_tcx(c"uplink", side).unwrap().1.len())
             };
             let filters = || {
                 let shown =

@@ -157,7 +157,7 @@ fn errors_say_what_is_missing_and_what_to_do() {
         assert!(matches!(Rtnl::open().unwrap().link(4_711), Err(RtnlError::NoInterface)));
         std::fs::write("/proc/sys/net/ipv6/conf/uplink/disable_ipv6", "1").unwrap();
         let no_ipv6 = vip.claim(VIP6.into(), bench.uplink.ifindex, now(), in_ms(1_000)).unwrap_err();
-        assert!(matches!(no_ipv6, RtnlError::NoIpv6), "{no_ipv6:?}");
+        std::assert_matches!(no_ipv6, RtnlError::NoIpv6);
         rustix::thread::set_capabilities(
             None,
             rustix::thread::CapabilitySets {

@@ -9,7 +9,6 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Runs what the arguments of this process name.
-#[must_use]
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();

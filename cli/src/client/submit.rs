@@ -421,13 +421,13 @@ mod tests {
     async fn a_commit_counts_only_once_a_majority_confirms_it() {
         let committed = Answer::Committed { index: 7, outcome: Outcome::Done };
         let (done, sent) = submitted(vec![committed.clone(), committed], usize::MAX).await;
-        assert!(matches!(done, Err(SubmitError::Unknown(_))), "{done:?}");
+        std::assert_matches!(done, Err(SubmitError::Unknown(_)));
         assert!(sent > 1);
     }
 
     #[tokio::test]
     async fn an_unconfirmed_command_has_an_unknown_outcome() {
         let (done, _) = submitted(vec![unavailable(true)], usize::MAX).await;
-        assert!(matches!(done, Err(SubmitError::Unknown(_))), "{done:?}");
+        std::assert_matches!(done, Err(SubmitError::Unknown(_)));
     }
 }

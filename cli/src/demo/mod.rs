@@ -19,7 +19,6 @@ mod timeline;
 #[doc(hidden)]
 pub use lab_mesh as mesh;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
@@ -171,9 +170,9 @@ fn status_command(mesh: &LabMesh, privilege: Privilege) -> anyhow::Result<String
 ///
 /// # Errors
 /// The name is invalid or the port is in use.
-pub fn sample_site(name: &str, hang_while: PathBuf) -> anyhow::Result<Infallible> {
+pub fn sample_site(name: &str, hang_while: PathBuf) -> anyhow::Result<!> {
     let site = SampleSite { port: SITE_PORT, name: name.parse()?, hang_while: Some(hang_while) };
-    Ok(sample_site::serve(&site)?)
+    sample_site::serve(&site).map_err(Into::into)
 }
 
 /// The run's temporary directory, deleted on drop.

@@ -36,7 +36,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_POLL: Duration = Duration::from_micros(500);
 /// `htons(ETH_P_ALL)` in the lower half, priority 1 in the upper (net/sched/cls_api.c, tcm_info).
-const PRIORITY_1_ALL_PROTOCOLS: TcHandle = TcHandle { major: 1, minor: 0x0003_u16.to_be() };
+const PRIORITY_1_ALL_PROTOCOLS: TcHandle = TcHandle::new(1, 0x0003_u16.to_be());
 /// linux/pkt_cls.h
 const TCA_BPF_OPS_LEN: u16 = 4;
 const TCA_BPF_OPS: u16 = 5;
@@ -131,15 +131,16 @@ async fn ask(handle: &rtnetlink::Handle, change: Change) -> Result<Vec<RouteNetl
     let mut request = NetlinkMessage::from(message);
     request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     let refused = |source| LabError::Netlink { step, source };
-    let mut answers = handle.clone().request(request).map_err(refused)?;
+    let mut answers = handle.request(request).map_err(refused)?;
     let mut told = Vec::new();
     loop {
         let answer = tokio::time::timeout(ANSWER_WITHIN, answers.next()).await;
         let Some(answer) = answer.map_err(|_| LabError::NetlinkSilent { step })? else { return Ok(told) };
+        let answer = answer.map_err(refused)?;
         if let NetlinkPayload::InnerMessage(message) = answer.payload {
             told.push(message);
         } else if let NetlinkPayload::Error(error) = answer.payload
-            && error.code.is_some()
+            && !error.is_ack()
         {
             return Err(refused(rtnetlink::Error::NetlinkError(error)));
         }
@@ -175,7 +176,7 @@ pub(crate) fn add_veth(
     let mut far = named(peer.index, peer.name);
     far.attributes.push(LinkAttribute::Address(peer_mac.to_vec()));
     far.attributes.push(LinkAttribute::NetNsFd(peer_namespace.as_raw_fd()));
-    let data = InfoData::Veth(InfoVeth::Peer(far));
+    let data = InfoData::Veth(vec![InfoVeth::Peer(far)]);
     let mut near = named(port.index, port.name);
     near.attributes.push(LinkAttribute::Controller(bridge));
     near.attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(data)]));
@@ -266,8 +267,8 @@ pub(crate) fn set_state(index: u32, state: State) -> Change {
 /// Adds an address that is usable immediately (no duplicate address detection).
 pub(crate) fn add_address(index: u32, ip: IpAddr, prefix: u8) -> Change {
     let mut message = address_message(index, ip, prefix);
-    message.header.flags = AddressHeaderFlags::Nodad;
-    message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+    message.header.flags = AddressHeaderFlags::NoDad;
+    message.attributes.push(AddressAttribute::Flags(AddressFlags::NoDad));
     let message = RouteNetlinkMessage::NewAddress(message);
     Change { step: "add an address", message, flags: NLM_F_CREATE | NLM_F_EXCL }
 }
@@ -290,9 +291,9 @@ fn address_message(index: u32, ip: IpAddr, prefix: u8) -> AddressMessage {
 /// Adds the clsact qdisc, to which filters attach.
 pub(crate) fn add_filter_hooks(index: u32) -> Change {
     let mut message = tc_message(index, TcHandle::CLSACT);
-    message.header.handle = TcHandle { major: u16::MAX, minor: 0 };
+    message.header.handle = TcHandle::new(u16::MAX, 0);
     message.attributes = vec![TcAttribute::Kind("clsact".into())];
-    let message = RouteNetlinkMessage::NewQueueDiscipline(message);
+    let message = RouteNetlinkMessage::NewQdisc(message);
     Change { step: "add filter hooks to a port", message, flags: NLM_F_CREATE | NLM_F_EXCL }
 }
 
@@ -301,8 +302,8 @@ pub(crate) fn add_filter_hooks(index: u32) -> Change {
 pub(crate) fn set_egress_filter(index: u32, program: &[u8]) -> Change {
     let length = u16::try_from(program.len() / 8).expect("programs are far shorter than BPF_MAXINSNS");
     let bpf = |option| TcOption::Bpf(option);
-    let mut message = tc_message(index, TcHandle { major: u16::MAX, minor: TcHandle::MIN_EGRESS });
-    message.header.handle = TcHandle { major: 0, minor: 1 };
+    let mut message = tc_message(index, TcHandle::new(u16::MAX, TcHandle::MIN_EGRESS));
+    message.header.handle = TcHandle::new(0, 1);
     message.header.info = PRIORITY_1_ALL_PROTOCOLS.into();
     message.attributes = vec![
         TcAttribute::Kind(TcFilterBpf::KIND.into()),
@@ -312,7 +313,7 @@ pub(crate) fn set_egress_filter(index: u32, program: &[u8]) -> Change {
             bpf(TcFilterBpfOption::Flags(TcBpfFlags::DirectAction)),
         ]),
     ];
-    let message = RouteNetlinkMessage::NewTrafficFilter(message);
+    let message = RouteNetlinkMessage::NewFilter(message);
     Change { step: "set the filter of a port", message, flags: NLM_F_CREATE }
 }
 

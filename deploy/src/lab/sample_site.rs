@@ -6,7 +6,6 @@
 //! **Invariant.** The number of threads and open connections is bounded.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -32,7 +31,7 @@ pub struct SampleSite {
 }
 
 /// Serves until the process ends. Fails if the port cannot be bound.
-pub fn serve(site: &SampleSite) -> io::Result<Infallible> {
+pub fn serve(site: &SampleSite) -> io::Result<!> {
     answer_all(&listen(site.port)?, site)
 }
 

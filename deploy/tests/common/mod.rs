@@ -88,9 +88,9 @@ impl Canary {
                 let (connection, handle, _) = rtnetlink::new_connection().unwrap();
                 tokio::spawn(connection);
                 handle.link().add(LinkVeth::new("canary", "far").build()).execute().await.unwrap();
-                let mut far = handle.link().get().match_name("far").execute();
+                let mut far = handle.link().dump().match_name("far").execute();
                 let index = far.try_next().await.unwrap().unwrap().header.index;
-                let moved = LinkUnspec::new_with_index(index).setns_by_fd(watched.as_raw_fd()).build();
+                let moved = LinkUnspec::new_with_ifindex(index).setns_by_fd(watched.as_raw_fd()).build();
                 handle.link().set(moved).execute().await.unwrap();
             });
         })

@@ -109,7 +109,6 @@ impl Agent {
     ///
     /// # Errors
     /// [`AgentError`], as [`run`](super::run).
-    #[must_use]
     pub fn start(host: Host) -> BoxFuture<'static, Result<Self, AgentError>> {
         // Boxed, so that the agent is compiled in this crate, with its optimisation level.
         Self::begin(host).boxed()

@@ -254,7 +254,7 @@ mod tests {
         let mut command = shell("sleep 600 & sleep 600");
         command.stdout(writer);
         let ended = run_while(&mut command, Duration::from_millis(200), || {});
-        assert!(matches!(ended, Err(Error::Timeout { .. })), "{ended:?}");
+        std::assert_matches!(ended, Err(Error::Timeout { .. }));
         drop(command);
         // The pipe ends once no process has it any more.
         assert_eq!(io::read_to_string(reader).unwrap(), "");

@@ -11,10 +11,9 @@
 
 use super::Compaction;
 use super::flusher::Flusher;
-use super::types::{Image, SharedReplica};
+use super::types::{Image, LogId, SharedReplica, StoredMembership};
 use super::wire::{EntryId, SnapshotImage};
 use crate::storage::{Op, Store, StoreError, Tree};
-use openraft::{EmptyNode, LogId, StoredMembership};
 use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -71,9 +70,9 @@ impl Checkpoints {
     /// Counts an applied entry and takes a checkpoint if one is due. `usize::MAX` bytes force one.
     pub(super) fn applied(
         &self,
-        last: LogId<u64>,
+        last: LogId,
         command_bytes: usize,
-        membership: &StoredMembership<u64, EmptyNode>,
+        membership: &StoredMembership,
         state: impl FnOnce() -> Vec<u8>,
     ) {
         let mut known = self.lock();
@@ -149,8 +148,8 @@ pub(super) fn digest(image: &[u8]) -> [u8; 32] {
 
 /// The image of the current state, for a new mesh that has no checkpoint yet.
 pub(super) fn between(
-    last: Option<LogId<u64>>,
-    membership: &StoredMembership<u64, EmptyNode>,
+    last: Option<LogId>,
+    membership: &StoredMembership,
     replica: &SharedReplica,
 ) -> Result<Image, codec::CodecError> {
     let state = replica.lock().snapshot();

@@ -8,18 +8,17 @@
 
 use super::elections::Elections;
 use super::gate::{self, GateError, Sent};
+use super::machine;
 use super::quorum_contact::QuorumContact;
-use super::types::TypeConfig;
+use super::types::{Image, LogId, Snapshot, TypeConfig, Vote};
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use futures_util::future::BoxFuture;
-use openraft::error::{
-    Fatal, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout, Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetwork, RaftNetworkFactory};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{EmptyNode, LogId, OptionalSend, Snapshot, Vote};
+use openraft::{EmptyNode, OptionalSend};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -155,16 +154,11 @@ impl Peer {
         Ok(())
     }
 
-    fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<u64> {
+    fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {
         Timeout { action, id: self.me, target: self.to, timeout }
     }
 
-    fn rpc_error(
-        &self,
-        action: RPCTypes,
-        deadline: Duration,
-        failure: &Failure,
-    ) -> RPCError<u64, EmptyNode, RaftError<u64>> {
+    fn rpc_error(&self, action: RPCTypes, deadline: Duration, failure: &Failure) -> RPCError<TypeConfig> {
         match failure {
             Failure::RaftClient(RaftClientError::Timeout) => self.timeout(action, deadline).into(),
             Failure::RaftClient(RaftClientError::Unreachable(_)) | Failure::Codec(_) | Failure::Gate(_) => {
@@ -174,25 +168,24 @@ impl Peer {
     }
 }
 
-impl RaftNetwork<TypeConfig> for Peer {
+impl RaftNetworkV2<TypeConfig> for Peer {
+    type SnapshotData = Image;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, EmptyNode, RaftError<u64>>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (deadline, action) = (option.hard_ttl(), RPCTypes::AppendEntries);
         let ballot = Ballot::from(&rpc.vote);
         let prev = rpc.prev_log_id.as_ref().map(EntryId::from);
         let entries: Vec<LogEntry> = rpc.entries.into_iter().map(LogEntry::from).collect();
-        let count = u64::try_from(entries.len()).unwrap_or(u64::MAX);
-        let sent = Sent::Append { ballot, prev, last: entries.last().map(|entry| entry.id).or(prev) };
+        let last = entries.last().map(|entry| entry.id).or(prev);
+        let sent = Sent::Append { ballot, prev, last };
         let commit = rpc.leader_commit.as_ref().map(EntryId::from);
         let frame = Frame::Append { ballot, prev, entries, commit };
-        let frame = match codec::encode(&frame, RAFT_FRAME_BYTES_MAX) {
-            Ok(frame) => frame,
-            Err(_) if count > 1 => return Err(PayloadTooLarge::new_entries_hint(count / 2).into()),
-            Err(error) => return Err(self.rpc_error(action, deadline, &error.into())),
-        };
+        let frame = codec::encode(&frame, RAFT_FRAME_BYTES_MAX)
+            .map_err(|error| self.rpc_error(action, deadline, &error.into()))?;
         let sent_at = self.contact.now();
         let answer = self.lead(ballot, frame, sent, deadline).await;
         let answer = match answer.map_err(|failure| self.rpc_error(action, deadline, &failure))? {
@@ -206,16 +199,27 @@ impl RaftNetwork<TypeConfig> for Peer {
             }
         };
         if !matches!(answer, AppendAnswer::Higher(_)) {
-            self.contact.record(self.to, ballot, sent_at);
+            let learned = commit.min(last).filter(|_| answer == AppendAnswer::Success);
+            self.contact.record(self.to, ballot, sent_at, learned.map(|id| id.index));
         }
-        Ok(answer.into())
+        match (answer, prev) {
+            (AppendAnswer::Success, _) => Ok(Ok(last.map(LogId::from))),
+            (AppendAnswer::UpTo(id), _) => Ok(Ok(id.map(LogId::from))),
+            (AppendAnswer::Higher(ballot), _) => Ok(Err(AppendError::HigherVote(ballot.into()))),
+            (AppendAnswer::Conflict, Some(prev)) => {
+                Ok(Err(AppendError::Conflict { log_id: prev.into(), hint: None }))
+            }
+            (AppendAnswer::Conflict, None) => {
+                Err(self.rpc_error(action, deadline, &GateError::Mismatch.into()))
+            }
+        }
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<u64>,
+        rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RPCError<u64, EmptyNode, RaftError<u64>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (deadline, action) = (option.hard_ttl(), RPCTypes::Vote);
         let ballot = Ballot::from(&rpc.vote);
         let mine = rpc.last_log_id.as_ref().map(EntryId::from);
@@ -244,17 +248,17 @@ impl RaftNetwork<TypeConfig> for Peer {
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let deadline = option.hard_ttl();
         let ballot = Ballot::from(&vote);
         let unusable = |failure: Failure| StreamingError::Unreachable(Unreachable::new(&failure));
         let image: SnapshotImage =
             codec::decode(&snapshot.snapshot, SNAPSHOT_BYTES_MAX).map_err(|error| unusable(error.into()))?;
-        let frame = Frame::Snapshot { ballot, name: snapshot.meta.snapshot_id, image };
+        let frame = Frame::Snapshot { ballot, name: machine::snapshot_name(&image), image };
         let frame = codec::encode(&frame, SNAPSHOT_BYTES_MAX).map_err(|error| unusable(error.into()))?;
         let answer = tokio::select! {
             answer = self.lead(ballot, frame, Sent::Snapshot(ballot), deadline) => answer,
@@ -276,30 +280,18 @@ impl RaftNetwork<TypeConfig> for Peer {
         }
     }
 
-    fn backoff(&self) -> Backoff {
+    fn backoff(&self) -> Option<Backoff> {
         let last = PAUSES_MS.last().copied();
-        Backoff::new(PAUSES_MS.into_iter().chain(last.into_iter().cycle()).map(Duration::from_millis))
+        Some(Backoff::new(PAUSES_MS.into_iter().chain(last.into_iter().cycle()).map(Duration::from_millis)))
     }
 }
 
-impl From<AppendAnswer> for AppendEntriesResponse<u64> {
-    fn from(answer: AppendAnswer) -> Self {
-        match answer {
-            AppendAnswer::Success => Self::Success,
-            AppendAnswer::UpTo(id) => Self::PartialSuccess(id.map(LogId::from)),
-            AppendAnswer::Conflict => Self::Conflict,
-            AppendAnswer::Higher(ballot) => Self::HigherVote(ballot.into()),
-        }
-    }
-}
-
-impl From<AppendEntriesResponse<u64>> for AppendAnswer {
-    fn from(response: AppendEntriesResponse<u64>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(id) => Self::UpTo(id.as_ref().map(EntryId::from)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::Higher(Ballot::from(&vote)),
+impl From<AppendResult<TypeConfig>> for AppendAnswer {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::Higher(Ballot::from(&vote)),
         }
     }
 }

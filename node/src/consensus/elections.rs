@@ -1,7 +1,7 @@
 //! Election certificates: signs grants, collects them, and verifies other leaders' certificates.
 //!
-//! A candidate's own grant is signed when openraft sends its first request for a vote, or first leads: in
-//! openraft 0.9, both come after `save_vote` returned, which is when the vote is on the disk.
+//! A candidate's own grant is signed when openraft sends its first request for a vote, or first leads:
+//! both come after `save_vote` returned, which is when the vote is on the disk.
 //!
 //! **Invariant.** A grant is signed only for a durable vote. The table holds only certificates that were
 //! verified, in this run or an earlier one.
@@ -10,9 +10,10 @@
 
 use super::flusher::Flusher;
 use super::gate::GateError;
-use super::status::Metrics;
+use super::types::{Metrics, Watch};
 use super::wire::{Ballot, EntryId};
 use crate::storage::{Op, Store, StoreError, Tree};
+use openraft::rt::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -20,7 +21,6 @@ use stead_proto::codec;
 use stead_proto::election::{CertificateError, Elected, ElectionCertificate, Electorate, Grant};
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::sign::{SecretKey, Signed};
-use tokio::sync::watch;
 
 /// The number of certificates kept; the oldest is dropped first.
 const ELECTIONS_MAX: usize = 4;
@@ -52,7 +52,7 @@ pub(super) struct Elections {
     key: Arc<SecretKey>,
     electors: Arc<dyn Electors>,
     flusher: Flusher,
-    metrics: OnceLock<watch::Receiver<Metrics>>,
+    metrics: OnceLock<Watch<Metrics>>,
     table: Mutex<Table>,
 }
 
@@ -87,7 +87,7 @@ impl Elections {
     }
 
     /// Sets the source of the current membership, once openraft runs.
-    pub(super) fn watch(&self, metrics: watch::Receiver<Metrics>) {
+    pub(super) fn watch(&self, metrics: Watch<Metrics>) {
         drop(self.metrics.set(metrics));
     }
 
@@ -98,10 +98,9 @@ impl Elections {
 
     /// Signs a grant. The vote must already be durable.
     pub(super) fn grant(&self, ballot: Ballot, last: Option<EntryId>) -> Option<Signed<Grant>> {
-        let membership = self
-            .metrics
-            .get()
-            .and_then(|metrics| metrics.borrow().membership_config.log_id().as_ref().map(|id| id.index));
+        let membership = self.metrics.get().and_then(|metrics| {
+            metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index)
+        });
         let grant = Grant {
             term: ballot.term,
             candidate: NodeId(ballot.node),

@@ -1,9 +1,8 @@
 //! The fuzz target for consensus frames.
 
 use super::gate;
-use super::types::TypeConfig;
+use super::types::Entry;
 use super::wire::{Answer, Frame, LogEntry};
-use openraft::Entry;
 use stead_proto::codec::{decode, encode};
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
@@ -31,10 +30,10 @@ pub fn reads(frame: &[u8]) -> bool {
     match request {
         Frame::Append { entries, .. } => {
             for entry in entries {
-                assert_eq!(LogEntry::from(Entry::<TypeConfig>::from(entry.clone())), entry);
+                assert_eq!(LogEntry::from(Entry::from(entry.clone())), entry);
             }
         }
-        Frame::Snapshot { name, image, .. } => drop(image.meta(name)),
+        Frame::Snapshot { image, .. } => drop(image.meta()),
         Frame::Vote { .. } | Frame::Elected { .. } | Frame::Vouch { .. } | Frame::Image { .. } => {}
     }
     true

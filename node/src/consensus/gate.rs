@@ -121,9 +121,12 @@ pub(crate) fn compare_with_log(
         return Err(GateError::OtherHistory { index: id.index });
     }
     let (Some(commit), Some(last)) = (commit, sent().last()) else { return Ok(None) };
-    // If this log has `prev`, it equals the leader's up to there. If not, openraft ignores the commit position.
-    let follows = prev.is_none_or(|prev| own(prev.index) == Some(prev));
-    let known = sent().find(|id| id.index == commit.index).or_else(|| own(commit.index).filter(|_| follows));
+    // If this log has `prev`, it equals the leader's up to there. If not, openraft refuses the entries, but would remember the commit
+    // position for whatever the leader sends next.
+    if prev.is_some_and(|prev| Some(prev) > committed && own(prev.index) != Some(prev)) {
+        return Ok(None);
+    }
+    let known = sent().find(|id| id.index == commit.index).or_else(|| own(commit.index));
     match known {
         _ if commit.index > last.index => Ok(Some(last)),
         Some(known) if known != commit => Err(GateError::OtherHistory { index: commit.index }),
@@ -212,7 +215,7 @@ pub(crate) fn snapshot_name(index: u64, nonce: u128) -> String {
     format!("{index:020}-{nonce:032x}")
 }
 
-/// Names become file names, so a peer may not choose them freely.
+/// Older releases make file names of them, so a peer may not choose them freely.
 fn is_snapshot_name(index: u64, name: &str) -> bool {
     name.strip_prefix(&format!("{index:020}-"))
         .is_some_and(|nonce| nonce.len() == 32 && nonce.bytes().all(|byte| byte.is_ascii_hexdigit()))

@@ -7,11 +7,10 @@ use super::Consensus;
 use super::error::HandleError;
 use super::gate::{self, GateError};
 use super::membership_rules::MembershipCheck;
-use super::types::TypeConfig;
+use super::types::{Entry, LogId, Snapshot, StoredMembership, TypeConfig, Vote};
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use crate::storage::Space;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use openraft::{EffectiveMembership, EmptyNode, Entry, LogId, Snapshot, Vote};
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use stead_proto::codec::{self, CodecError};
@@ -63,7 +62,7 @@ impl Consensus {
                 self.append(ballot, prev, entries, commit, bytes).await
             }
             Frame::Vote { ballot, last } => self.vote(ballot, last).await,
-            Frame::Snapshot { ballot, name, image } => self.snapshot(ballot, name, image, bytes).await,
+            Frame::Snapshot { ballot, image, .. } => self.snapshot(ballot, image, bytes).await,
             Frame::Elected { ballot, certificate } => self.elected(ballot, certificate).await,
             Frame::Vouch { index } => Ok(self.answer_digest(index)),
             Frame::Image { index } => Ok(self.show_image(index)),
@@ -115,7 +114,7 @@ impl Consensus {
         commit: Option<EntryId>,
     ) -> Result<Option<EntryId>, HandleError> {
         let known = self.raft.with_raft_state(|state| {
-            (Ballot::from(state.vote_ref()), state.committed.as_ref().map(EntryId::from))
+            (Ballot::from(state.vote_ref()), state.local_committed().map(EntryId::from))
         });
         let (vote, committed) = known.await.map_err(|_| HandleError::Stopped)?;
         // The log of a former leader may differ. openraft refuses it by its vote, and that answer makes it step down.
@@ -162,7 +161,7 @@ impl Consensus {
     pub(super) async fn memberships(&self) -> Result<(Vec<Vec<BTreeSet<NodeId>>>, Option<u64>), HandleError> {
         let memberships = self.raft.with_raft_state(|state| {
             let known = &state.membership_state;
-            let sets = |of: &EffectiveMembership<u64, EmptyNode>| {
+            let sets = |of: &StoredMembership| {
                 let sets = of.membership().get_joint_config().iter();
                 sets.map(|set| set.iter().copied().map(NodeId).collect()).collect()
             };
@@ -176,7 +175,6 @@ impl Consensus {
     async fn snapshot(
         &self,
         ballot: Ballot,
-        name: String,
         image: SnapshotImage,
         bytes: usize,
     ) -> Result<Answer, HandleError> {
@@ -192,7 +190,10 @@ impl Consensus {
         self.confirm_snapshot(ballot.node, index, &bytes).await.inspect_err(
             |error| tracing::warn!(leader = ballot.node, %error, "refused a snapshot from the leader"),
         )?;
-        let snapshot = Snapshot { meta: image.meta(name), snapshot: Box::new(bytes) };
+        // openraft panics at a snapshot that contradicts a committed entry.
+        let _turn = self.appending.lock().await;
+        self.check_ids(ballot, image.last, &[], None).await?;
+        let snapshot = Snapshot { meta: image.meta(), snapshot: bytes };
         let response = self.raft.install_full_snapshot(ballot.into(), snapshot).await;
         let response = response.map_err(|_| HandleError::Stopped)?;
         Ok(Answer::Snapshot { ballot: Ballot::from(&response.vote) })

@@ -5,18 +5,18 @@
 //! leader reads its vote back as uncommitted, so it never resumes its term.
 
 use super::flusher::{Durability, Flusher};
-use super::types::TypeConfig;
+use super::types::{Entry, LogId, TypeConfig, Vote};
 use super::wire::{Ballot, EntryId, LogEntry};
 use crate::storage::{Op, Store, StoreError, Tree};
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_proto::codec::{self, CodecError};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX};
 
@@ -24,8 +24,9 @@ use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX};
 pub(super) const ENTRY_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX + 4_096;
 /// Bytes of a vote or an entry's id.
 pub(super) const RAFT_META_BYTES_MAX: usize = 100;
-/// Bytes of the entries that one message carries.
+/// Bytes of the entries that one message carries. One more entry of any length still fits into the frame.
 const BATCH_BYTES_MAX: usize = RAFT_FRAME_BYTES_MAX / 2;
+const _: () = assert!(BATCH_BYTES_MAX + 2 * ENTRY_BYTES_MAX <= RAFT_FRAME_BYTES_MAX);
 /// Entries that one job removes.
 const REMOVALS_MAX: u64 = 1_024;
 
@@ -46,8 +47,8 @@ pub(super) struct LogStore {
     flusher: Flusher,
     extent: Arc<Mutex<Extent>>,
     appended_bytes: Arc<AtomicU64>,
-    /// The durable vote: (term, node).
-    vote: Arc<Mutex<(u64, u64)>>,
+    /// The durable vote.
+    vote: Arc<Mutex<Option<Ballot>>>,
 }
 
 impl LogStore {
@@ -60,7 +61,7 @@ impl LogStore {
             vote: Arc::default(),
         };
         let vote: Option<Ballot> = log.read_raft_meta(VOTE)?;
-        log.keep_vote(vote.map_or((0, 0), |ballot| (ballot.term, ballot.node)));
+        *log.vote() = vote.map(|ballot| Ballot { committed: false, ..ballot });
         let purged = log.read_raft_meta(PURGED)?;
         let last = match log.store.last(Tree::Log)? {
             Some((key, value)) => Some(log.entry(&key, &value)?.id),
@@ -103,11 +104,11 @@ impl LogStore {
 
     /// (term, node).
     pub(super) fn durable_vote(&self) -> (u64, u64) {
-        *self.vote.lock().unwrap_or_else(PoisonError::into_inner)
+        self.vote().map_or((0, 0), |ballot| (ballot.term, ballot.node))
     }
 
-    fn keep_vote(&self, vote: (u64, u64)) {
-        *self.vote.lock().unwrap_or_else(PoisonError::into_inner) = vote;
+    fn vote(&self) -> MutexGuard<'_, Option<Ballot>> {
+        self.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The last entry that was purged.
@@ -142,7 +143,7 @@ impl LogStore {
         }
     }
 
-    fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, StoreError> {
+    fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         let entries = self.entries(from, to, bytes_max)?;
         Ok(entries.into_iter().map(Entry::from).collect())
     }
@@ -155,6 +156,16 @@ impl LogStore {
         }
         let records = self.store.range(Tree::Log, &index_key(from), &index_key(to), bytes_max)?;
         records.iter().map(|(key, value)| self.entry(key, value)).collect()
+    }
+
+    async fn put_raft_meta(
+        &self,
+        key: &[u8],
+        value: impl Serialize,
+        durability: Durability,
+    ) -> io::Result<()> {
+        let op = put(Tree::Raft, key.to_vec(), &value, RAFT_META_BYTES_MAX).map_err(io::Error::other)?;
+        self.flusher.write(vec![op], durability).await
     }
 
     /// Removes entries with these indexes, durably, a bounded number at a time.
@@ -177,7 +188,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    ) -> io::Result<Vec<Entry>> {
         let from = match range.start_bound() {
             Bound::Included(index) => *index,
             Bound::Excluded(index) => index.saturating_add(1),
@@ -188,22 +199,22 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        self.read(from, to, usize::MAX).map_err(|error| StorageIOError::read_logs(&error).into())
+        self.read(from, to, usize::MAX).map_err(io::Error::other)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        self.read(start, end, BATCH_BYTES_MAX).map_err(|error| StorageIOError::read_logs(&error).into())
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read(start, end, BATCH_BYTES_MAX).map_err(io::Error::other)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.vote().map(Vote::from))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let Extent { purged, last } = self.extent();
         Ok(LogState { last_purged_log_id: purged.map(LogId::from), last_log_id: last.map(LogId::from) })
     }
@@ -212,50 +223,29 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        let op = put(Tree::Raft, VOTE.to_vec(), &Ballot::from(vote), RAFT_META_BYTES_MAX)
-            .map_err(|error| StorageIOError::write_vote(&error))?;
-        self.flusher
-            .write(vec![op], Durability::Now)
-            .await
-            .map_err(|error| StorageIOError::write_vote(&error))?;
-        self.keep_vote((vote.leader_id.term, vote.leader_id.node_id));
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let ballot = Ballot::from(vote);
+        self.put_raft_meta(VOTE, ballot, Durability::Now).await?;
+        *self.vote() = Some(ballot);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let ballot: Option<Ballot> =
-            self.read_raft_meta(VOTE).map_err(|error| StorageIOError::read_vote(&error))?;
-        Ok(ballot.map(|ballot| Ballot { committed: false, ..ballot }.into()))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        let op = put(Tree::Raft, COMMITTED.to_vec(), &EntryId::from(&committed), RAFT_META_BYTES_MAX)
-            .map_err(|error| StorageIOError::write(&error))?;
-        self.flusher
-            .write(vec![op], Durability::Later)
-            .await
-            .map_err(|error| StorageIOError::write(&error))?;
-        Ok(())
+        self.put_raft_meta(COMMITTED, EntryId::from(&committed), Durability::Later).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
-        let committed: Option<EntryId> =
-            self.read_raft_meta(COMMITTED).map_err(|error| StorageIOError::read(&error))?;
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        let committed: Option<EntryId> = self.read_raft_meta(COMMITTED).map_err(io::Error::other)?;
         // openraft would purge the log up to a position that it does not have. The leader tells the right one again.
         let purged = self.purged();
         let is_in_log = |id: &EntryId| Some(*id) <= purged || self.id_at(id.index) == Some(*id);
         Ok(committed.filter(is_in_log).map(LogId::from))
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut ops = Vec::new();
@@ -265,49 +255,44 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let entry = LogEntry::from(entry);
             last = Some(entry.id);
             let op = put(Tree::Log, index_key(entry.id.index), &entry, ENTRY_BYTES_MAX)
-                .map_err(|error| StorageIOError::write_logs(&error))?;
+                .map_err(io::Error::other)?;
             if let Op::Put(_, _, value) = &op {
                 bytes = bytes.saturating_add(u64::try_from(value.len()).unwrap_or(u64::MAX));
             }
             ops.push(op);
         }
-        let result = self.flusher.write(ops, Durability::Now).await;
-        if result.is_ok() {
-            self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.set_extent(|extent| extent.last = last.or(extent.last));
-        }
-        callback.log_io_completed(result);
+        self.flusher.write(ops, Durability::Now).await?;
+        self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.set_extent(|extent| extent.last = last.or(extent.last));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
         let Extent { purged, last } = self.extent();
         let Some(end) = last.map(|id| id.index) else { return Ok(()) };
-        self.remove((log_id.index..=end).rev()).await.map_err(|error| StorageIOError::write_logs(&error))?;
-        let left = log_id.index.checked_sub(1).map(|before| self.read(before, log_id.index, 0));
-        let left = left.transpose().map_err(|error| StorageIOError::read_logs(&error))?;
-        let left = left.and_then(|entries| entries.first().map(|entry| EntryId::from(&entry.log_id)));
+        let first = kept.map_or(0, |id| id.index.saturating_add(1));
+        if first > end {
+            return Ok(());
+        }
+        self.remove((first..=end).rev()).await?;
+        let left = kept.map(|id| self.entries(id.index, first, 0)).transpose().map_err(io::Error::other)?;
+        let left = left.and_then(|entries| entries.first().map(|entry| entry.id));
         self.set_extent(|extent| extent.last = left.max(purged));
         Ok(())
     }
 
-    async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let upto = EntryId::from(&log_id);
         let Extent { purged, last } = self.extent();
-        let op = put(Tree::Raft, PURGED.to_vec(), &upto, RAFT_META_BYTES_MAX)
-            .map_err(|error| StorageIOError::write_logs(&error))?;
-        self.flusher
-            .write(vec![op], Durability::Now)
-            .await
-            .map_err(|error| StorageIOError::write_logs(&error))?;
+        self.put_raft_meta(PURGED, upto, Durability::Now).await?;
         self.set_extent(|extent| {
             extent.purged = Some(upto);
             extent.last = extent.last.max(Some(upto));
         });
         let first = purged.map_or(0, |id| id.index.saturating_add(1));
         let end = last.map_or(0, |id| id.index).min(upto.index);
-        self.remove(first..=end).await.map_err(|error| StorageIOError::write_logs(&error))?;
-        Ok(())
+        self.remove(first..=end).await
     }
 }
 
@@ -347,7 +332,8 @@ mod tests {
     use super::*;
     use crate::consensus::types::SharedReplica;
     use crate::storage::{Create, SimDisk, SledStore};
-    use openraft::testing::{StoreBuilder, Suite};
+    use openraft::StorageError;
+    use openraft::testing::log::{StoreBuilder, Suite};
     use stead_proto::id::ClusterId;
 
     struct Nothing;
@@ -374,7 +360,7 @@ mod tests {
 
     struct OnSled;
     impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for OnSled {
-        async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<u64>> {
+        async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<TypeConfig>> {
             let dir = tempfile::tempdir().unwrap();
             let store = SledStore::open(&dir.path().join("store"), ClusterId([7; 32]), 1, Create::IfAbsent);
             let (log, machine) = open(Arc::new(store.unwrap()));
@@ -384,21 +370,21 @@ mod tests {
 
     struct Simulated;
     impl StoreBuilder<TypeConfig, LogStore, Machine, SimDisk> for Simulated {
-        async fn build(&self) -> Result<(SimDisk, LogStore, Machine), StorageError<u64>> {
+        async fn build(&self) -> Result<(SimDisk, LogStore, Machine), StorageError<TypeConfig>> {
             let disk = SimDisk::default();
             let (log, machine) = open(Arc::new(disk.open()));
             Ok((disk, log, machine))
         }
     }
 
-    #[test]
-    fn openrafts_own_suite_passes_on_sled() {
-        Suite::test_all(OnSled).unwrap();
+    #[tokio::test]
+    async fn openrafts_own_suite_passes_on_sled() {
+        Suite::test_all(OnSled).await.unwrap();
     }
 
-    #[test]
-    fn openrafts_own_suite_passes_on_the_simulated_store() {
-        Suite::test_all(Simulated).unwrap();
+    #[tokio::test]
+    async fn openrafts_own_suite_passes_on_the_simulated_store() {
+        Suite::test_all(Simulated).await.unwrap();
     }
 
     #[test]
@@ -408,10 +394,10 @@ mod tests {
         let (flusher, _thread) = Flusher::start(store.clone()).unwrap();
         let checkpoints = Checkpoints::open(store.as_ref(), flusher, Compaction::default()).unwrap();
         let refused = Machine::open(store, SharedReplica::new(Nothing), checkpoints).err();
-        assert!(matches!(refused, Some(StoreError::Newer { .. })), "{refused:?}");
+        std::assert_matches!(refused, Some(StoreError::Newer { .. }));
     }
 
-    fn entry(index: u64) -> Entry<TypeConfig> {
+    fn entry(index: u64) -> Entry {
         let id = EntryId { term: 1, node: 1, index };
         LogEntry { id, payload: super::super::wire::Payload::Blank }.into()
     }
@@ -454,7 +440,7 @@ mod tests {
     #[tokio::test]
     async fn a_power_cut_anywhere_in_a_truncation_leaves_no_hole() {
         let work = async |log: &mut LogStore| {
-            log.truncate(EntryId { term: 1, node: 1, index: 4 }.into()).await.unwrap()
+            log.truncate_after(Some(EntryId { term: 1, node: 1, index: 3 }.into())).await.unwrap()
         };
         at_every_cut(work, |log, state| {
             no_holes(log, &state);

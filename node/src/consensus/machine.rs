@@ -6,16 +6,18 @@
 //! learns of it. A full disk delays a snapshot but never fails it.
 
 use super::checkpoints::{self, Checkpoints};
-use super::gate::snapshot_name;
-use super::types::{Command, Image, Outcome, SharedReplica, TypeConfig};
+use super::gate;
+use super::types::{
+    Command, Entry, Image, LogId, Outcome, SharedReplica, Snapshot, SnapshotMeta, StoredMembership,
+    TypeConfig,
+};
 use super::wire::SnapshotImage;
 use crate::consensus::ReplicaError;
 use crate::storage::{Store, StoreError};
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{
-    AnyError, EmptyNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, SnapshotMeta,
-    StorageError, StorageIOError, StoredMembership,
-};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use stead_proto::codec;
@@ -23,12 +25,14 @@ use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
+pub(super) type Raft = openraft::Raft<TypeConfig, Machine>;
+
 pub(super) struct Machine {
     replica: SharedReplica,
     store: Arc<dyn Store>,
     checkpoints: Checkpoints,
-    last: Option<LogId<u64>>,
-    membership: StoredMembership<u64, EmptyNode>,
+    last: Option<LogId>,
+    membership: StoredMembership,
 }
 
 /// Writes one snapshot.
@@ -49,9 +53,7 @@ impl Machine {
         if let Some((name, bytes)) = machine.store.snapshot()? {
             let image = decode(&bytes).map_err(|error| StoreError::unreadable(&name, &error))?;
             let lost = |why: String| StoreError::Lost { file: name.clone().into(), why };
-            machine
-                .adopt(&image.meta(name.clone()), &image, &bytes)
-                .map_err(|error| lost(error.to_string()))?;
+            machine.adopt(&image.meta(), &image, &bytes).map_err(|error| lost(error.to_string()))?;
         }
         Ok(machine)
     }
@@ -63,7 +65,7 @@ impl Machine {
 
     fn adopt(
         &mut self,
-        meta: &SnapshotMeta<u64, EmptyNode>,
+        meta: &SnapshotMeta,
         image: &SnapshotImage,
         bytes: &[u8],
     ) -> Result<(), ReplicaError> {
@@ -76,6 +78,26 @@ impl Machine {
         self.membership = meta.last_membership.clone();
         Ok(())
     }
+
+    fn apply_entry(&mut self, entry: Entry) -> Outcome {
+        let mut replica = self.replica.lock();
+        let (mut command_bytes, mut marks) = (0, false);
+        let outcome = match entry.payload {
+            EntryPayload::Blank => Vec::new(),
+            EntryPayload::Normal(Command(bytes)) => {
+                (command_bytes, marks) = (bytes.len(), replica.forces_checkpoint(&bytes));
+                replica.apply(entry.log_id.index, &bytes)
+            }
+            EntryPayload::Membership(membership) => {
+                self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                Vec::new()
+            }
+        };
+        self.last = Some(entry.log_id);
+        let grown = if marks { usize::MAX } else { command_bytes };
+        self.checkpoints.applied(entry.log_id, grown, &self.membership, || replica.snapshot());
+        Outcome(outcome)
+    }
 }
 
 fn decode(bytes: &[u8]) -> Result<SnapshotImage, codec::CodecError> {
@@ -83,7 +105,7 @@ fn decode(bytes: &[u8]) -> Result<SnapshotImage, codec::CodecError> {
 }
 
 /// Stores a snapshot, waiting for disk space if necessary.
-async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> Result<(), StorageError<u64>> {
+async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> io::Result<()> {
     let image = Arc::new(image);
     loop {
         let (store, name, bytes) = (store.clone(), name.to_owned(), image.clone());
@@ -100,51 +122,37 @@ async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> Res
                 tracing::warn!(%error, "cannot write a snapshot until disk space is freed");
                 tokio::time::sleep(RETRY_EVERY).await;
             }
-            Ok(Err(error)) => return Err(StorageIOError::write_snapshot(None, &error).into()),
-            Err(error) => return Err(StorageIOError::write_snapshot(None, &error).into()),
+            Ok(Err(error)) => return Err(io::Error::other(error)),
+            Err(error) => return Err(io::Error::other(error)),
         }
     }
 }
 
-fn nonce() -> u128 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos())
+/// A new name for this snapshot.
+pub(super) fn snapshot_name(image: &SnapshotImage) -> String {
+    let nonce = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos());
+    gate::snapshot_name(image.last.map_or(0, |id| id.index), nonce)
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = Image;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, EmptyNode>), StorageError<u64>> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcome>, StorageError<u64>>
+    async fn apply<Entries>(&mut self, mut entries: Entries) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        Entries: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut replica = self.replica.lock();
-        let mut outcomes = Vec::new();
-        for entry in entries {
-            let (mut command_bytes, mut marks) = (0, false);
-            let outcome = match entry.payload {
-                EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(Command(bytes)) => {
-                    (command_bytes, marks) = (bytes.len(), replica.forces_checkpoint(&bytes));
-                    replica.apply(entry.log_id.index, &bytes)
-                }
-                EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                    Vec::new()
-                }
-            };
-            self.last = Some(entry.log_id);
-            let grown = if marks { usize::MAX } else { command_bytes };
-            self.checkpoints.applied(entry.log_id, grown, &self.membership, || replica.snapshot());
-            outcomes.push(Outcome(outcome));
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let outcome = self.apply_entry(entry);
+            if let Some(responder) = responder {
+                responder.send(outcome);
+            }
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -154,37 +162,26 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Builder { image, store: self.store.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError<u64>> {
-        Ok(Box::default())
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Image) -> io::Result<()> {
+        let image = decode(&snapshot).map_err(io::Error::other)?;
+        self.adopt(meta, &image, &snapshot).map_err(io::Error::other)?;
+        store_snapshot(&self.store, &snapshot_name(&image), snapshot).await
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, EmptyNode>,
-        snapshot: Box<Image>,
-    ) -> Result<(), StorageError<u64>> {
-        let image = decode(&snapshot).map_err(|error| StorageIOError::read_snapshot(None, &error))?;
-        self.adopt(meta, &image, &snapshot)
-            .map_err(|why| StorageIOError::read_snapshot(Some(meta.signature()), AnyError::error(why)))?;
-        store_snapshot(&self.store, &meta.snapshot_id, *snapshot).await
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
-        let found = self.store.snapshot().map_err(|error| StorageIOError::read_snapshot(None, &error))?;
-        let Some((name, bytes)) = found else { return Ok(None) };
-        let image = decode(&bytes).map_err(|error| StorageIOError::read_snapshot(None, &error))?;
-        Ok(Some(Snapshot { meta: image.meta(name), snapshot: Box::new(bytes) }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let Some((_, bytes)) = self.store.snapshot().map_err(io::Error::other)? else { return Ok(None) };
+        let image = decode(&bytes).map_err(io::Error::other)?;
+        Ok(Some(Snapshot { meta: image.meta(), snapshot: bytes }))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<u64>> {
-        let unusable =
-            |error| StorageError::from(StorageIOError::write_snapshot(None, AnyError::new(&error)));
-        let bytes = self.image.clone().map_err(unusable)?;
-        let image = decode(&bytes).map_err(unusable)?;
-        let meta = image.meta(snapshot_name(image.last.map_or(0, |id| id.index), nonce()));
-        store_snapshot(&self.store, &meta.snapshot_id, bytes.clone()).await?;
-        Ok(Snapshot { meta, snapshot: Box::new(bytes) })
+    type SnapshotData = Image;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let bytes = self.image.clone().map_err(io::Error::other)?;
+        let image = decode(&bytes).map_err(io::Error::other)?;
+        store_snapshot(&self.store, &snapshot_name(&image), bytes.clone()).await?;
+        Ok(Snapshot { meta: image.meta(), snapshot: bytes })
     }
 }

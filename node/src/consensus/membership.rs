@@ -7,14 +7,18 @@
 //! Deliberately absent: whether the policy allows a change. The agent checks that.
 
 use super::Consensus;
-use super::status::{Metrics, Role};
-use super::types::{SharedReplica, Wanted};
-use openraft::{ChangeMembers, EmptyNode, LogId, ServerState};
-use std::collections::{BTreeMap, BTreeSet};
+use super::machine::Raft;
+use super::status::Role;
+use super::types::{LogId, Metrics, SharedReplica, TypeConfig, Wanted, Watch};
+use super::wire::Members;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::rt::WatchReceiver as _;
+use openraft::{EntryPayload, Precondition, ServerState};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use stead_proto::limits::{NODES_MAX, VOTERS_MAX};
-use tokio::sync::{OwnedRwLockWriteGuard, RwLock, watch};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
 /// A node at most this many entries behind has caught up.
 const LAG_MAX: u64 = 32;
@@ -45,7 +49,11 @@ pub enum MembershipError {
 enum Step {
     Nothing,
     Await(BTreeSet<u64>),
-    Propose(ChangeMembers<u64, EmptyNode>),
+    /// Append these memberships, the first one after the membership at `after`.
+    Propose {
+        after: Option<LogId>,
+        memberships: Vec<Members>,
+    },
 }
 
 impl Consensus {
@@ -67,38 +75,35 @@ impl Consensus {
         let Ok(permit) = self.changing_members.clone().try_acquire_owned() else {
             return Ok(Progress::Changing);
         };
-        let step = step(self.me, &self.source.metrics.borrow(), voters, learners);
+        let step = step(self.me, &self.source.metrics.borrow_watched(), voters, learners);
         match step {
             Step::Nothing => Ok(Progress::Done),
             Step::Await(behind) if behind.is_empty() => Ok(Progress::Changing),
             Step::Await(behind) => Ok(Progress::CatchingUp { behind }),
-            Step::Propose(change) => {
+            Step::Propose { after, memberships } => {
                 let (raft, membership_lock, replica) =
                     (self.raft.clone(), self.membership_lock.clone(), self.replica.clone());
                 let wanted = Wanted { voters: voters.clone(), learners: learners.clone() };
-                // openraft lets a leader continue as a learner. A leader that removes itself steps down once
-                // that is committed, and the next leader adds it back.
-                let retain = voters.contains(&self.me);
+                let stays = voters.contains(&self.me);
                 let mut metrics = self.source.metrics.clone();
                 tokio::spawn(async move {
-                    // A leader that has dropped itself proposes no other change: openraft would panic.
+                    // A leader that has dropped itself proposes no other change.
                     let _permit = permit;
                     let settled = settle(membership_lock, &mut metrics, &replica, &wanted);
                     let Ok(Some(turn)) = tokio::time::timeout(CHANGE_DEADLINE, settled).await else { return };
-                    let before = *metrics.borrow().membership_config.log_id();
-                    let changed = raft.change_membership(change, retain);
+                    let changed = append_each(&raft, after, memberships);
                     let mut changed = pin!(tokio::time::timeout(CHANGE_DEADLINE, changed));
                     let proposed = tokio::select! {
                         done = &mut changed => done,
-                        () = await_appended(&mut metrics, before) => {
+                        () = await_appended(&mut metrics, after) => {
                             drop(turn);
                             changed.await
                         }
                     };
                     match proposed {
-                        Ok(Ok(_)) if retain => {}
-                        Ok(Ok(_)) => {
-                            let follows = metrics.wait_for(|now| now.state != ServerState::Leader);
+                        Ok(Ok(())) if stays => {}
+                        Ok(Ok(())) => {
+                            let follows = metrics.wait_until(|now| now.state != ServerState::Leader);
                             let _ = tokio::time::timeout(CHANGE_DEADLINE, follows).await;
                         }
                         Ok(Err(error)) => tracing::info!(%error, "a membership change failed"),
@@ -115,18 +120,34 @@ impl Consensus {
 /// against which followers validate it. Returns `None` if that state now wants another membership.
 async fn settle(
     membership_lock: Arc<RwLock<()>>,
-    metrics: &mut watch::Receiver<Metrics>,
+    metrics: &mut Watch<Metrics>,
     replica: &SharedReplica,
     wanted: &Wanted,
 ) -> Option<OwnedRwLockWriteGuard<()>> {
     let turn = membership_lock.write_owned().await;
     let applied = |now: &Metrics| now.last_applied.map(|id| id.index) == now.last_log_index;
-    metrics.wait_for(applied).await.ok()?;
+    metrics.wait_until(applied).await.ok()?;
     replica.lock().wanted(&[]).is_none_or(|now| now == *wanted).then_some(turn)
 }
 
-async fn await_appended(metrics: &mut watch::Receiver<Metrics>, before: Option<LogId<u64>>) {
-    let changed = metrics.wait_for(|now| *now.membership_config.log_id() != before);
+/// Appends each membership once the one before it is committed.
+///
+/// openraft's own `change_membership` skips the joint membership where that is safe, but followers insist on it
+/// (`membership_rules`).
+async fn append_each(
+    raft: &Raft,
+    mut after: Option<LogId>,
+    memberships: Vec<Members>,
+) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+    for members in memberships {
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: after };
+        after = Some(raft.append_membership(members.into(), EntryPayload::Blank, [unchanged]).await?.log_id);
+    }
+    Ok(())
+}
+
+async fn await_appended(metrics: &mut Watch<Metrics>, before: Option<LogId>) {
+    let changed = metrics.wait_until(|now| *now.membership_config.log_id() != before);
     drop(changed.await);
 }
 
@@ -139,33 +160,44 @@ fn step(me: u64, metrics: &Metrics, voters: &BTreeSet<u64>, learners: &BTreeSet<
     if members.log_id() > &metrics.last_applied {
         return Step::Await(BTreeSet::new());
     }
-    let present: BTreeSet<u64> = members.nodes().map(|(node, _)| *node).collect();
-    if !present.contains(&me) {
+    let present = Members::from(members.membership());
+    if !present.nodes.contains(&me) {
         return Step::Await(BTreeSet::new());
     }
-    let wanted: BTreeSet<u64> = voters.union(learners).copied().collect();
-    let missing: BTreeMap<u64, EmptyNode> =
-        wanted.difference(&present).map(|node| (*node, EmptyNode {})).collect();
-    if !missing.is_empty() {
-        return Step::Propose(ChangeMembers::AddNodes(missing));
+    let propose = |memberships| Step::Propose { after: *members.log_id(), memberships };
+    let wanted = voters | learners;
+    if !wanted.is_subset(&present.nodes) {
+        return propose(vec![Members { nodes: &present.nodes | &wanted, ..present }]);
     }
-    let sets = members.membership().get_joint_config();
-    if sets.as_slice() != std::slice::from_ref(voters) {
+    if present.voters != std::slice::from_ref(voters) {
         let old: BTreeSet<u64> = members.voter_ids().collect();
         let behind: BTreeSet<u64> =
             voters.difference(&old).copied().filter(|node| !caught_up(metrics, *node)).collect();
         return if behind.is_empty() {
-            Step::Propose(ChangeMembers::ReplaceAllVoters(voters.clone()))
+            propose(change_voters(me, present, voters))
         } else {
             Step::Await(behind)
         };
     }
-    let superfluous: BTreeSet<u64> = present.difference(&wanted).copied().collect();
-    if superfluous.is_empty() {
-        Step::Nothing
-    } else {
-        Step::Propose(ChangeMembers::RemoveNodes(superfluous))
+    if present.nodes == wanted { Step::Nothing } else { propose(vec![Members { nodes: wanted, ..present }]) }
+}
+
+/// The memberships that lead from `present` to these voters.
+fn change_voters(me: u64, present: Members, voters: &BTreeSet<u64>) -> Vec<Members> {
+    let mut memberships = Vec::new();
+    let mut old = present.voters.iter().flatten().copied().collect();
+    if !present.voters.contains(voters)
+        && let Some(last) = present.voters.last()
+    {
+        memberships
+            .push(Members { voters: vec![last.clone(), voters.clone()], nodes: present.nodes.clone() });
+        old = last.clone();
     }
+    // openraft lets a leader continue as a learner. So a leader that loses its vote leaves with the other former voters. It steps down
+    // once that is committed, and the next leader adds them back.
+    let leaving = if voters.contains(&me) { BTreeSet::new() } else { &old - voters };
+    memberships.push(Members { voters: vec![voters.clone()], nodes: &present.nodes - &leaving });
+    memberships
 }
 
 pub(super) fn caught_up(metrics: &Metrics, node: u64) -> bool {

@@ -17,9 +17,9 @@
 use super::Consensus;
 use super::error::HandleError;
 use super::gate::GateError;
-use super::types::Wanted;
+use super::types::{StoredMembership, Wanted};
 use super::wire::{EntryId, LogEntry, Members, Payload};
-use openraft::{EffectiveMembership, EmptyNode};
+use openraft::rt::WatchReceiver as _;
 use stead_proto::limits::RAFT_FRAME_BYTES_MAX;
 
 /// Whether `new` may follow `old` when the state wants `wanted`.
@@ -55,7 +55,8 @@ impl Consensus {
         prev: Option<EntryId>,
         entries: &[LogEntry],
     ) -> Result<MembershipCheck, HandleError> {
-        let from = self.source.metrics.borrow().last_applied.map_or(0, |id| id.index.saturating_add(1));
+        let from =
+            self.source.metrics.borrow_watched().last_applied.map_or(0, |id| id.index.saturating_add(1));
         // A new leader resends old entries. Skip the applied ones, which may already be purged.
         let entries = entries.iter().skip_while(|entry| entry.id.index < from);
         if !entries.clone().any(|entry| matches!(entry.payload, Payload::Members(_))) {
@@ -91,9 +92,7 @@ impl Consensus {
         let known = self.raft.with_raft_state(move |state| {
             let (committed, newest) =
                 (state.membership_state.committed(), state.membership_state.effective());
-            let is_before = |of: &EffectiveMembership<u64, EmptyNode>| {
-                of.log_id().as_ref().is_some_and(|id| id.index < index)
-            };
+            let is_before = |of: &StoredMembership| of.log_id().as_ref().is_some_and(|id| id.index < index);
             // A membership that a later leader lacks is truncated, and the committed one applies again.
             let holds = if is_before(newest) { newest } else { committed };
             Members::from(holds.membership())

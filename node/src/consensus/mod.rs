@@ -1,4 +1,4 @@
-//! The replicated log: openraft 0.9.25 on top of [`crate::storage`]. Commands are opaque bytes.
+//! The replicated log: openraft on top of [`crate::storage`]. Commands are opaque bytes.
 //!
 //! ```text
 //! propose ─▶ openraft ─▶ log_store ─▶ flusher ─▶ Store        handle ─▶ gate ─▶ openraft
@@ -56,18 +56,18 @@ use self::client::{Admitted, Peers};
 use self::elections::Elections;
 use self::flusher::{Durability, Flusher};
 use self::log_store::LogStore;
-use self::machine::Machine;
+use self::machine::{Machine, Raft};
 use self::quorum_contact::QuorumContact;
 use self::status::Source;
 use self::terms::Terms;
-use self::types::{SharedReplica, TypeConfig};
-use self::wire::Ballot;
+use self::types::{SharedReplica, Vote};
+use self::wire::{Ballot, EntryId, LogEntry, Members, Payload};
 use crate::base::clock::Clock;
 use crate::storage::{Create, Op, SledStore, Store, StoreError, Tree};
 use futures_util::future::{BoxFuture, FutureExt as _};
-use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use openraft::{Config, Entry, LogId, Membership, Raft, SnapshotPolicy, Vote};
+use openraft::rt::WatchReceiver as _;
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::path::PathBuf;
@@ -91,6 +91,9 @@ const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// An ID that no node has.
 const NO_NODE: u64 = 0;
+/// What openraft takes for the leader of term 0, which appends the first entry. It ignores writes under a vote below that for the node
+/// itself, so this ID is above all others. On the disk and on the wire, it is [`NO_NODE`].
+const FOUNDER: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
@@ -157,7 +160,7 @@ pub enum ConsensusError {
 pub struct Consensus {
     me: u64,
     timing: Timing,
-    raft: Raft<TypeConfig>,
+    raft: Raft,
     store: Arc<dyn Store>,
     replica: SharedReplica,
     /// The state before any entry.
@@ -307,19 +310,21 @@ impl Consensus {
         if !voters.contains(&self.me) {
             return Err(ConsensusError::NotAVoter);
         }
-        let ended = |error: String| ConsensusError::Stopped(error);
-        if self.raft.is_initialized().await.map_err(|fatal| ended(fatal.to_string()))? {
+        if self.source.log.last_durable().is_some() {
             return Ok(());
         }
-        let members = Membership::new(vec![voters], ());
+        let members = Members { voters: vec![voters.clone()], nodes: voters };
+        let first =
+            LogEntry { id: EntryId { term: 0, node: NO_NODE, index: 0 }, payload: Payload::Members(members) };
         let initial = AppendEntriesRequest {
-            vote: Vote::new_committed(0, NO_NODE),
+            vote: Vote::new_committed(0, FOUNDER),
             prev_log_id: None,
-            entries: vec![Entry::new_membership(LogId::default(), members)],
+            entries: vec![first.into()],
             leader_commit: None,
         };
         // A higher vote means that the mesh was formed meanwhile: its leader sends the same entry.
-        self.raft.append_entries(initial).await.map(|_| ()).map_err(|error| ended(error.to_string()))
+        let appended = self.raft.append_entries(initial).await;
+        appended.map(drop).map_err(|error| ConsensusError::Stopped(error.to_string()))
     }
 
     /// Starts an election with this node as candidate. Raises the term, if possible above `highest_term`, the
@@ -335,12 +340,12 @@ impl Consensus {
         let ended = |error: String| ConsensusError::Stopped(error);
         let above = self.terms.above(highest_term);
         if above > self.source.ballot().term && self.status().role != Role::Leader {
-            let last = self.source.data.borrow().last_log;
+            let last = self.source.data.borrow_watched().last_log;
             // Vote for this node in that term, so that openraft campaigns in the next.
             let vote = VoteRequest::new(Vote::new(above, self.me), last);
             self.raft.vote(vote).await.map_err(|error| ended(error.to_string()))?;
         }
-        self.raft.trigger().elect().await.map_err(|fatal| ended(fatal.to_string()))
+        self.raft.trigger().elect(false).await.map_err(|fatal| ended(fatal.to_string()))
     }
 
     /// Accepts answers that carry a vote for `leader` in `term`, without a certificate.
@@ -361,7 +366,7 @@ impl Consensus {
     }
 
     /// Rejects these nodes as leaders until the next call, so that another node is elected. If this node is
-    /// one of them, it stops its heartbeats, but would still replicate proposed entries.
+    /// one of them, it stops its heartbeats, and takes proposals only until the election timeout has passed without an answer.
     pub fn reject_as_leaders(&self, nodes: BTreeSet<u64>) {
         self.raft.runtime_config().heartbeat(!nodes.contains(&self.me));
         *self.rejected_leaders.write().unwrap_or_else(PoisonError::into_inner) = nodes;
@@ -394,7 +399,7 @@ impl Consensus {
     /// On a fresh leader: whether `node` has almost all committed entries.
     #[must_use]
     pub fn caught_up(&self, node: u64) -> bool {
-        membership::caught_up(&self.source.metrics.borrow(), node)
+        membership::caught_up(&self.source.metrics.borrow_watched(), node)
     }
 
     /// Waits until entry `index` is applied on this node.
@@ -403,12 +408,12 @@ impl Consensus {
     /// [`ConsensusError::Timeout`] or [`ConsensusError::Stopped`].
     pub async fn await_applied(&self, index: u64, deadline: Duration) -> Result<(), ConsensusError> {
         let mut metrics = self.source.metrics.clone();
-        let applied = metrics.wait_for(|now| {
+        let applied = metrics.wait_until(|now| {
             now.running_state.is_err() || now.last_applied.is_some_and(|id| id.index >= index)
         });
         let now = tokio::time::timeout(deadline, applied).await.map_err(|_| ConsensusError::Timeout)?;
         let now = now.map_err(|error| ConsensusError::Stopped(error.to_string()))?;
-        now.running_state.clone().map_err(|fatal| ConsensusError::Stopped(fatal.to_string()))
+        now.running_state.map_err(|fatal| ConsensusError::Stopped(fatal.to_string()))
     }
 
     /// Reads the agent's local metadata, which is not replicated.
@@ -481,6 +486,9 @@ fn config(cluster: ClusterId, timing: Timing, compaction: Compaction) -> Result<
         max_in_snapshot_log_to_keep: compaction.keep,
         purge_batch_size: 256,
         enable_elect: false,
+        // Otherwise a follower that denies entries which it has acknowledged stops the leader.
+        allow_log_reversion: Some(true),
+        removed_leader_step_down: StepDownPolicy::After(0),
         ..Config::default()
     };
     config.validate().map_err(|error| ConsensusError::Timing(error.to_string()))

@@ -2,10 +2,10 @@
 
 use super::Compaction;
 use super::flusher::{Disk, Flusher};
+use super::machine::Raft;
 use super::status::{Source, Status};
 use super::terms::Terms;
-use super::types::TypeConfig;
-use openraft::Raft;
+use openraft::rt::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::time::Span;
@@ -27,7 +27,7 @@ struct Growth {
 
 /// Starts the task; it ends with consensus.
 pub(super) fn start(
-    raft: Raft<TypeConfig>,
+    raft: Raft,
     source: Source,
     terms: Arc<Terms>,
     flusher: Flusher,
@@ -39,7 +39,7 @@ pub(super) fn start(
 }
 
 async fn run(
-    raft: Raft<TypeConfig>,
+    raft: Raft,
     mut source: Source,
     terms: Arc<Terms>,
     flusher: Flusher,
@@ -55,7 +55,6 @@ async fn run(
             changed = source.disk.changed() => if changed.is_err() { return },
             _ = disk_check.tick() => flusher.maintain(),
         }
-        source.metrics.mark_unchanged();
         let now = source.stable_status();
         if source.contact_age().is_some_and(|age| age < CONTACT_AGE_MAX) {
             terms.led(now.term);
@@ -74,7 +73,7 @@ async fn run(
 }
 
 /// Compacts by size. openraft itself compacts by entry count.
-async fn compact(raft: &Raft<TypeConfig>, source: &Source, growth: &mut Growth, compaction: Compaction) {
+async fn compact(raft: &Raft, source: &Source, growth: &mut Growth, compaction: Compaction) {
     let appended = source.log.take_appended_bytes();
     growth.since_snapshot = growth.since_snapshot.saturating_add(appended);
     growth.since_purge = growth.since_purge.saturating_add(appended);
@@ -82,7 +81,7 @@ async fn compact(raft: &Raft<TypeConfig>, source: &Source, growth: &mut Growth, 
         growth.since_snapshot = 0;
         let _ = raft.trigger().snapshot().await;
     }
-    let snapshot = source.metrics.borrow().snapshot.map(|id| id.index);
+    let snapshot = source.metrics.borrow_watched().snapshot.map(|id| id.index);
     if let Some(upto) = snapshot
         && growth.since_purge > compaction.log_bytes_max
     {

@@ -7,13 +7,15 @@ use super::Consensus;
 use super::flusher::Disk;
 use super::types::Command;
 use crate::storage::Space;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::ServerState;
+use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
+use openraft::rt::WatchReceiver as _;
 use std::time::Duration;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 
 /// Concurrent proposals.
 pub(super) const PROPOSALS_MAX: usize = 64;
-/// Limits the entries that a partitioned leader can accumulate.
+/// Limits the entries that a leader can accumulate while its followers take none.
 const UNCOMMITTED_MAX: u64 = 1_024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,18 +56,36 @@ impl Consensus {
         let begun = tokio::time::Instant::now();
         let membership_lock = tokio::time::timeout(deadline, self.membership_lock.read()).await;
         let _membership_guard = membership_lock.map_err(|_| ProposeError::Busy)?;
-        let write = self.raft.client_write(Command(command));
-        match tokio::time::timeout(deadline.saturating_sub(begun.elapsed()), write).await {
-            Err(_) => Err(ProposeError::Timeout),
-            Ok(Ok(done)) => Ok((done.log_id.index, done.data.0)),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Err(ProposeError::NotLeader {
-                    leader: to.leader_id.filter(|leader| ![self.me, super::NO_NODE].contains(leader)),
-                })
+        let write =
+            tokio::time::timeout(deadline.saturating_sub(begun.elapsed()), self.write(Command(command)));
+        write.await.map_err(|_| ProposeError::Timeout)?
+    }
+
+    async fn write(&self, command: Command) -> Result<(u64, Vec<u8>), ProposeError> {
+        let mut metrics = self.source.metrics.clone();
+        loop {
+            let contact = metrics.borrow_watched().last_quorum_acked;
+            let refusal = match self.raft.client_write(command.clone()).await {
+                Ok(done) => {
+                    // The outcome comes before the status shows the entry.
+                    let _ = metrics.wait_until(|now| now.last_applied >= Some(done.log_id)).await;
+                    return Ok((done.log_id.index, done.data.0));
+                }
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal))) => refusal,
+                // Another leader may still have the entry.
+                Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
+                    return Err(ProposeError::Timeout);
+                }
+                Err(_) => return Err(ProposeError::Stopped),
+            };
+            if refusal.reason != ForwardReason::LeaseExpired {
+                let leader = refusal.leader_id.filter(|leader| ![self.me, super::FOUNDER].contains(leader));
+                return Err(ProposeError::NotLeader { leader });
             }
-            Ok(Err(
-                RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) | RaftError::Fatal(_),
-            )) => Err(ProposeError::Stopped),
+            // openraft appends nothing until a majority answers again, or for the first time.
+            let answered = metrics
+                .wait_until(|now| now.last_quorum_acked != contact || now.state != ServerState::Leader);
+            answered.await.map_err(|_| ProposeError::Stopped)?;
         }
     }
 
@@ -85,7 +105,7 @@ impl Consensus {
     }
 
     fn check_backlog(&self) -> Result<(), ProposeError> {
-        let metrics = self.source.metrics.borrow();
+        let metrics = self.source.metrics.borrow_watched();
         let applied = metrics.last_applied.map_or(0, |id| id.index);
         let waiting = metrics.last_log_index.unwrap_or(0).saturating_sub(applied);
         if waiting < UNCOMMITTED_MAX { Ok(()) } else { Err(ProposeError::Busy) }

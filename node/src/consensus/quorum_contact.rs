@@ -23,6 +23,8 @@ pub(super) struct QuorumContact {
 struct Answers {
     ballot: Option<Ballot>,
     sent_at: BTreeMap<u64, Instant>,
+    /// The index up to which each node knows the log to be committed.
+    commits: BTreeMap<u64, Option<u64>>,
 }
 
 impl QuorumContact {
@@ -34,16 +36,23 @@ impl QuorumContact {
         self.clock.now()
     }
 
-    /// `node` accepted a message that was sent under `ballot` at `sent_at`.
-    pub(super) fn record(&self, node: u64, ballot: Ballot, sent_at: Instant) {
+    /// `node` accepted a message that was sent under `ballot` at `sent_at`, and learned from it that entry `commit` is committed.
+    pub(super) fn record(&self, node: u64, ballot: Ballot, sent_at: Instant, commit: Option<u64>) {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         if answers.ballot < Some(ballot) {
-            *answers = Answers { ballot: Some(ballot), sent_at: BTreeMap::new() };
+            *answers = Answers { ballot: Some(ballot), ..Answers::default() };
         }
         if answers.ballot == Some(ballot) {
             let latest = answers.sent_at.entry(node).or_insert(sent_at);
             *latest = sent_at.max(*latest);
+            let known = answers.commits.entry(node).or_default();
+            *known = commit.max(*known);
         }
+    }
+
+    /// The index up to which `node` knows from this leader that the log is committed.
+    pub(super) fn commit_known_to(&self, node: u64) -> Option<u64> {
+        *self.answers.lock().unwrap_or_else(PoisonError::into_inner).commits.get(&node)?
     }
 
     /// When a majority of each set of voters was last in contact under `ballot`.
@@ -115,11 +124,11 @@ mod tests {
         let ballot = |term| Ballot { term, node: 1, committed: true };
         let contact = QuorumContact::new(Arc::new(crate::base::clock::MachineClock));
         let voters = [BTreeSet::from([1, 2, 3])];
-        contact.record(2, ballot(4), at(10));
+        contact.record(2, ballot(4), at(10), None);
         assert_eq!(contact.of_majority(1, ballot(4), &voters, at(20)), Some(at(10)));
         assert_eq!(contact.of_majority(1, ballot(5), &voters, at(20)), None);
-        contact.record(3, ballot(5), at(15));
-        contact.record(2, ballot(4), at(19));
+        contact.record(3, ballot(5), at(15), None);
+        contact.record(2, ballot(4), at(19), None);
         assert_eq!(contact.of_majority(1, ballot(5), &voters, at(20)), Some(at(15)));
     }
 }

@@ -3,11 +3,12 @@
 //! **Invariant.** From then on this node votes only in later terms, and only for candidates whose log is at least as long as the
 //! recorded one. So no leader is elected with its vote that lacks an entry which it once acknowledged.
 
+use super::types::Vote;
 use super::wire::EntryId;
 use super::{Consensus, ConsensusError, NO_NODE};
 use crate::storage::{Store, StoreError, Tree};
-use openraft::Vote;
 use openraft::raft::VoteRequest;
+use openraft::rt::WatchReceiver as _;
 use stead_proto::codec;
 
 const FORGOTTEN_KEY: &str = "forgotten";
@@ -43,7 +44,7 @@ impl Consensus {
         self.meta_put(FORGOTTEN_KEY, &bytes).await?;
         let ended = |error: String| ConsensusError::Stopped(error);
         loop {
-            let last = self.source.data.borrow().last_log;
+            let last = self.source.data.borrow_watched().last_log;
             let vote = VoteRequest::new(Vote::new(term, NO_NODE), last);
             let answer = self.raft.vote(vote).await.map_err(|error| ended(error.to_string()))?;
             if answer.vote.leader_id.term >= term {

@@ -14,6 +14,7 @@ use super::error::HandleError;
 use super::types::Image;
 use super::wire::{Answer, Bytes, EntryId, Frame, SnapshotImage};
 use super::{Consensus, ConsensusError, SNAPSHOT_DEADLINE};
+use openraft::rt::WatchReceiver as _;
 use stead_proto::codec;
 use stead_proto::id::NodeId;
 use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
@@ -98,8 +99,9 @@ impl Consensus {
     async fn forget_before(&self, index: u64) {
         let mut metrics = self.source.metrics.clone();
         let _ = self.raft.trigger().snapshot().await;
-        let taken =
-            async { metrics.wait_for(|now| now.snapshot.is_some_and(|id| id.index >= index)).await.is_ok() };
+        let taken = async {
+            metrics.wait_until(|now| now.snapshot.is_some_and(|id| id.index >= index)).await.is_ok()
+        };
         if tokio::time::timeout(SNAPSHOT_DEADLINE, taken).await.unwrap_or_default() {
             let _ = self.raft.trigger().purge_log(index).await;
         }

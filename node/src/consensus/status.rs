@@ -3,9 +3,11 @@
 use super::flusher::Disk;
 use super::log_store::LogStore;
 use super::quorum_contact::QuorumContact;
-use super::types::TypeConfig;
+use super::types::{Metrics, TypeConfig, Watch};
 use super::wire::{Ballot, EntryId};
-use openraft::{EmptyNode, RaftMetrics, RaftTypeConfig, ServerState};
+use openraft::ServerState;
+use openraft::metrics::RaftDataMetrics;
+use openraft::rt::WatchReceiver as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_proto::time::Span;
@@ -49,15 +51,12 @@ pub struct Status {
     pub disk: Disk,
 }
 
-pub(super) type Metrics =
-    RaftMetrics<<TypeConfig as RaftTypeConfig>::NodeId, <TypeConfig as RaftTypeConfig>::Node>;
-
 /// Where a status comes from.
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) me: u64,
-    pub(super) metrics: watch::Receiver<Metrics>,
-    pub(super) data: watch::Receiver<openraft::metrics::RaftDataMetrics<u64>>,
+    pub(super) metrics: Watch<Metrics>,
+    pub(super) data: Watch<RaftDataMetrics<TypeConfig>>,
     pub(super) disk: watch::Receiver<Disk>,
     pub(super) log: LogStore,
     pub(super) contact: Arc<QuorumContact>,
@@ -72,14 +71,14 @@ impl Source {
 
     /// The status without its time-dependent field.
     pub(super) fn stable_status(&self) -> Status {
-        let last_log = self.data.borrow().last_log.as_ref().map(EntryId::from).map(EntryId::position);
+        let last_log = self.data.borrow_watched().last_log.as_ref().map(EntryId::from).map(EntryId::position);
         let (vote_term, vote_for) = self.log.durable_vote();
-        let metrics = self.metrics.borrow();
+        let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         Status {
             term: metrics.current_term,
             role: role(&metrics),
-            leader: metrics.current_leader.filter(|leader| *leader != super::NO_NODE),
+            leader: metrics.current_leader.filter(|leader| *leader != super::FOUNDER),
             last_log,
             durable_log: self.log.last_durable().map(EntryId::position),
             vote_term,
@@ -87,7 +86,7 @@ impl Source {
             applied: metrics.last_applied.map(|id| id.index),
             quorum_acked_ms_ago: None,
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             joint: membership.get_joint_config().len() > 1,
             disk: *self.disk.borrow(),
         }
@@ -95,13 +94,13 @@ impl Source {
 
     /// This node's vote.
     pub(super) fn ballot(&self) -> Ballot {
-        Ballot::from(&self.metrics.borrow().vote)
+        Ballot::from(&self.metrics.borrow_watched().vote)
     }
 
     /// On a leader: how long ago the last message was sent that a majority has answered.
     pub(super) fn contact_age(&self) -> Option<Span> {
         let (ballot, voters) = {
-            let metrics = self.metrics.borrow();
+            let metrics = self.metrics.borrow_watched();
             let ballot = Ballot::from(&metrics.vote);
             let leads = role(&metrics) == Role::Leader && ballot.committed && ballot.node == self.me;
             if !leads {
@@ -114,7 +113,7 @@ impl Source {
     }
 }
 
-fn role(metrics: &RaftMetrics<u64, EmptyNode>) -> Role {
+fn role(metrics: &Metrics) -> Role {
     if metrics.running_state.is_err() {
         return Role::Stopped;
     }

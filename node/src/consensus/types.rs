@@ -2,14 +2,22 @@
 //!
 //! **Invariant.** Commands and outcomes are opaque bytes here.
 
-use openraft::EmptyNode;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{EmptyNode, EntryPayload};
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 /// A command of the mesh, encoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Command(pub(crate) Vec<u8>);
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
 
 /// A command's encoded result; empty for other entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,8 +32,18 @@ openraft::declare_raft_types!(
         R = Outcome,
         NodeId = u64,
         Node = EmptyNode,
-        SnapshotData = Image,
 );
+
+pub(super) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
+pub(super) type LogId = openraft::LogId<LeaderId>;
+pub(super) type Vote = openraft::Vote<LeaderId>;
+pub(super) type Membership = openraft::Membership<u64, EmptyNode>;
+pub(super) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(super) type Entry = openraft::Entry<LeaderId, EntryPayload<Command, Membership>>;
+pub(super) type Snapshot = openraft::Snapshot<LeaderId, Membership, Image>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(super) type Watch<T> = WatchReceiverOf<TypeConfig, T>;
 
 /// The state's size limit, which leaves space in a snapshot for the membership and framing.
 pub const STATE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX - 64 * 1024;

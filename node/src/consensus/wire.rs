@@ -3,11 +3,11 @@
 //! **Invariant.** No openraft type is serialised. Each type here passes through the versioned codec with a
 //! size limit, and is converted to openraft's type only after decoding.
 
-use super::types::{Command, TypeConfig};
-use openraft::{CommittedLeaderId, EmptyNode, Entry, EntryPayload, LeaderId, LogId, Membership};
-use openraft::{SnapshotMeta, StoredMembership, Vote};
+use super::types::{Command, Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
+use super::{FOUNDER, NO_NODE};
+use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use stead_proto::election::{ElectionCertificate, Grant};
 use stead_proto::sign::Signed;
@@ -80,7 +80,7 @@ pub(crate) enum Frame {
         /// The candidate's last entry.
         last: Option<EntryId>,
     },
-    /// A leader's snapshot.
+    /// A leader's snapshot. Releases up to 0.22 store it under `name`.
     Snapshot { ballot: Ballot, name: String, image: SnapshotImage },
     /// An election certificate. Any node may send it.
     Elected { ballot: Ballot, certificate: ElectionCertificate },
@@ -140,27 +140,29 @@ impl fmt::Debug for Bytes {
     }
 }
 
-impl From<&Vote<u64>> for Ballot {
-    fn from(vote: &Vote<u64>) -> Self {
-        Self { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
+impl From<&Vote> for Ballot {
+    fn from(vote: &Vote) -> Self {
+        let LeaderId { term, node_id } = vote.leader_id;
+        Self { term, node: if term == 0 { NO_NODE } else { node_id }, committed: vote.committed }
     }
 }
 
-impl From<Ballot> for Vote<u64> {
+impl From<Ballot> for Vote {
     fn from(ballot: Ballot) -> Self {
-        Self { leader_id: LeaderId::new(ballot.term, ballot.node), committed: ballot.committed }
+        let node_id = if ballot.term == 0 { FOUNDER } else { ballot.node };
+        Self { leader_id: LeaderId { term: ballot.term, node_id }, committed: ballot.committed }
     }
 }
 
-impl From<&LogId<u64>> for EntryId {
-    fn from(id: &LogId<u64>) -> Self {
+impl From<&LogId> for EntryId {
+    fn from(id: &LogId) -> Self {
         Self { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
     }
 }
 
-impl From<EntryId> for LogId<u64> {
+impl From<EntryId> for LogId {
     fn from(id: EntryId) -> Self {
-        Self::new(CommittedLeaderId::new(id.term, id.node), id.index)
+        Self::new(LeaderId { term: id.term, node_id: id.node }, id.index)
     }
 }
 
@@ -171,23 +173,21 @@ impl EntryId {
     }
 }
 
-impl From<&Membership<u64, EmptyNode>> for Members {
-    fn from(membership: &Membership<u64, EmptyNode>) -> Self {
+impl From<&Membership> for Members {
+    fn from(membership: &Membership) -> Self {
         let nodes = membership.nodes().map(|(node, _)| *node).collect();
         Self { voters: membership.get_joint_config().clone(), nodes }
     }
 }
 
-impl From<Members> for Membership<u64, EmptyNode> {
+impl From<Members> for Membership {
     fn from(members: Members) -> Self {
-        let nodes: BTreeMap<u64, EmptyNode> =
-            members.nodes.into_iter().map(|node| (node, EmptyNode {})).collect();
-        Self::new(members.voters, nodes)
+        Self::new_with_defaults(members.voters, members.nodes)
     }
 }
 
-impl From<Entry<TypeConfig>> for LogEntry {
-    fn from(entry: Entry<TypeConfig>) -> Self {
+impl From<Entry> for LogEntry {
+    fn from(entry: Entry) -> Self {
         let payload = match entry.payload {
             EntryPayload::Blank => Payload::Blank,
             EntryPayload::Normal(Command(bytes)) => Payload::Command(Bytes(bytes)),
@@ -197,7 +197,7 @@ impl From<Entry<TypeConfig>> for LogEntry {
     }
 }
 
-impl From<LogEntry> for Entry<TypeConfig> {
+impl From<LogEntry> for Entry {
     fn from(entry: LogEntry) -> Self {
         let payload = match entry.payload {
             Payload::Blank => EntryPayload::Blank,
@@ -210,11 +210,7 @@ impl From<LogEntry> for Entry<TypeConfig> {
 
 impl SnapshotImage {
     /// The image of a state at `last`.
-    pub(crate) fn new(
-        last: Option<LogId<u64>>,
-        membership: &StoredMembership<u64, EmptyNode>,
-        state: Vec<u8>,
-    ) -> Self {
+    pub(crate) fn new(last: Option<LogId>, membership: &StoredMembership, state: Vec<u8>) -> Self {
         Self {
             last: last.as_ref().map(EntryId::from),
             members_at: membership.log_id().as_ref().map(EntryId::from),
@@ -223,12 +219,11 @@ impl SnapshotImage {
         }
     }
 
-    pub(crate) fn meta(&self, name: String) -> SnapshotMeta<u64, EmptyNode> {
+    pub(crate) fn meta(&self) -> SnapshotMeta {
         let membership = self.members.clone().into();
         SnapshotMeta {
             last_log_id: self.last.map(LogId::from),
             last_membership: StoredMembership::new(self.members_at.map(LogId::from), membership),
-            snapshot_id: name,
         }
     }
 }
@@ -268,7 +263,7 @@ mod tests {
         };
         for payload in [Payload::Blank, Payload::Command(Bytes(vec![1])), Payload::Members(members)] {
             let entry = LogEntry { id: id(7), payload };
-            assert_eq!(LogEntry::from(Entry::<TypeConfig>::from(entry.clone())), entry);
+            assert_eq!(LogEntry::from(Entry::from(entry.clone())), entry);
         }
     }
 }

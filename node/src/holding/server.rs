@@ -83,7 +83,7 @@ pub(super) async fn serve(
             by_age.pop_front().inspect(AbortHandle::abort);
         }
         let (tls, answer, served) =
-            (Some(acceptor.clone()).filter(|_| !keys.is_empty()), responses.borrow().clone(), served.clone());
+            ((!keys.is_empty()).then(|| acceptor.clone()), responses.borrow().clone(), served.clone());
         by_age.push_back(clients.spawn(async move {
             if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, visit(stream, tls, &answer)).await {
                 served.fetch_add(1, Ordering::Relaxed);

@@ -77,7 +77,7 @@ fn load(
             PortAction::Steer => 1_u32,
             PortAction::Refuse => 2,
         };
-        actions.insert(u32::from(*port), action, 0)?;
+        actions.insert(&u32::from(*port), &action, 0)?;
     }
     let program: &mut SkLookup = object.program_mut("steer").ok_or("no program steer")?.try_into()?;
     program.load()?;

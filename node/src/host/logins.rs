@@ -46,12 +46,11 @@ pub(crate) fn successful(root: &Root) -> Vec<Login> {
         return sshd_journal::successful();
     }
     let (_, bytes) = appended(root, SUCCESSFUL, (0, 0));
-    bytes
-        .chunks_exact(LAYOUT.0)
-        .rev()
-        .filter(|record| record.starts_with(&USER_PROCESS))
-        .filter_map(parse)
-        .collect()
+    records(&bytes).rev().filter(|record| record.starts_with(&USER_PROCESS)).filter_map(parse).collect()
+}
+
+fn records(bytes: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    bytes.as_chunks::<{ LAYOUT.0 }>().0.iter().map(|record| record.as_slice())
 }
 
 impl FailedLogins {
@@ -82,7 +81,7 @@ impl FailedLogins {
         let (position, bytes) = appended(root, FAILED, self.read.unwrap_or_default());
         // What was there before the first look is of unknown age.
         if self.read.replace(position).is_some() {
-            let addresses = bytes.chunks_exact(LAYOUT.0).filter_map(|record| parse(record)?.from);
+            let addresses = records(&bytes).filter_map(|record| parse(record)?.from);
             self.recent.extend(addresses.map(|address| (now, bans::source(address))));
         }
     }

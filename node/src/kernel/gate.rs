@@ -115,7 +115,7 @@ impl Gate {
             };
             match opened {
                 Ok(backend) => {
-                    remove_other_levels(config, &uplink.name, level);
+                    remove_other_levels(config, level);
                     return Ok((Self { level, backend }, fallback_reasons));
                 }
                 Err(error) => {
@@ -126,7 +126,7 @@ impl Gate {
                 }
             }
         }
-        remove_other_levels(config, &uplink.name, FallbackLevel::Lifetime);
+        remove_other_levels(config, FallbackLevel::Lifetime);
         Ok((
             Self { level: FallbackLevel::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } },
             fallback_reasons,
@@ -163,8 +163,7 @@ impl Gate {
     pub fn uninstall(instance: &str) -> Result<(), GateError> {
         check_instance(instance)?;
         for ifindex in bpffs::interfaces(instance) {
-            let name = Rtnl::open().and_then(|mut rtnl| rtnl.link(ifindex)).map(|link| link.name).ok();
-            BpfGate::remove(instance, ifindex, name.as_deref()).map_err(GateError::Remains)?;
+            BpfGate::remove(instance, ifindex).map_err(GateError::Remains)?;
         }
         bpffs::sweep(instance);
         bpffs::remove_sensor(instance).map_err(GateError::Remains)?;
@@ -234,9 +233,9 @@ fn levels_to_try(wanted: Option<FallbackLevel>, has_tcx: bool) -> impl Iterator<
 }
 
 /// Removes the gates that earlier runs left at other levels, now that `level` is active.
-fn remove_other_levels(config: &GateConfig, uplink: &str, level: FallbackLevel) {
+fn remove_other_levels(config: &GateConfig, level: FallbackLevel) {
     if matches!(level, FallbackLevel::Nft | FallbackLevel::Lifetime)
-        && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))
+        && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex)
     {
         tracing::warn!(%why, "a BPF program of an earlier agent may still block addresses");
     }

@@ -22,7 +22,7 @@ use aya::{
     programs::{
         LinkOrder, SchedClassifier, TcAttachType,
         links::{FdLink, PinnedLink},
-        tc::{self, NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle},
+        tc::{self, NlOptions, SchedClassifierLink, TcAttach, TcHandle},
     },
 };
 use std::{
@@ -86,7 +86,7 @@ impl BpfGate {
             gate.watch(*address).map_err(|error| KernelError::Watch(error.into()))?;
         }
         for (side, program) in SIDES {
-            attach(&mut object, &directory, &uplink.name, level, side, program).map_err(|error| {
+            attach(&mut object, &directory, uplink.ifindex, level, side, program).map_err(|error| {
                 KernelError::Attach {
                     what: "gate program",
                     uplink: uplink.name.clone(),
@@ -99,7 +99,7 @@ impl BpfGate {
         }
         // Remove the other kind of attachment only after the new one is in place.
         match level {
-            FallbackLevel::Tcx => detach_clsact(&uplink.name),
+            FallbackLevel::Tcx => detach_clsact(uplink.ifindex),
             FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
                 unpin_links(&directory).map_err(KernelError::Detach)?
             }
@@ -130,8 +130,8 @@ impl BpfGate {
         }
         let slot = self.free_slot().ok_or(GateError::Full)?;
         let refused = |source| GateError::Map { doing: "gate", address, source };
-        self.expiries.set(slot, 0, 0).map_err(refused)?;
-        self.slots.insert(key(address), slot, 0).map_err(refused)?;
+        self.expiries.set(slot, &0, 0).map_err(refused)?;
+        self.slots.insert(&key(address), &slot, 0).map_err(refused)?;
         self.table.insert(address, slot);
         Ok(())
     }
@@ -144,7 +144,7 @@ impl BpfGate {
         let entries: Vec<(u32, u32)> = self.ports.iter().flatten().collect();
         for port in &wanted {
             if !entries.contains(&(*port, slot)) {
-                self.ports.insert(port, slot, 0).map_err(refused)?;
+                self.ports.insert(port, &slot, 0).map_err(refused)?;
             }
         }
         for (port, _) in entries.iter().filter(|(port, at)| *at == slot && !wanted.contains(port)) {
@@ -159,7 +159,7 @@ impl BpfGate {
 
     pub(super) fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
         let slot = *self.table.get(&address).ok_or(GateError::NotWatched(address))?;
-        self.expiries.set(slot, until.as_ns(), 0).map_err(|source| GateError::Map {
+        self.expiries.set(slot, &until.as_ns(), 0).map_err(|source| GateError::Map {
             doing: "set the expiry of",
             address,
             source,
@@ -186,10 +186,8 @@ impl BpfGate {
     }
 
     /// Takes attachments and maps of `instance` on one interface out of the kernel.
-    pub(super) fn remove(instance: &str, ifindex: u32, uplink: Option<&str>) -> Result<(), KernelError> {
-        if let Some(uplink) = uplink {
-            detach_clsact(uplink);
-        }
+    pub(super) fn remove(instance: &str, ifindex: u32) -> Result<(), KernelError> {
+        detach_clsact(ifindex);
         let directory = bpffs::path(instance, ifindex);
         if !directory.exists() {
             return Ok(());
@@ -221,7 +219,7 @@ impl fmt::Debug for BpfGate {
 fn attach(
     object: &mut Ebpf,
     directory: &Path,
-    uplink: &str,
+    ifindex: u32,
     level: FallbackLevel,
     side: TcAttachType,
     name: &str,
@@ -230,9 +228,9 @@ fn attach(
     let program: &mut SchedClassifier = program.try_into()?;
     program.load()?;
     match level {
-        FallbackLevel::Tcx => attach_tcx(program, &directory.join(name), uplink, side),
+        FallbackLevel::Tcx => attach_tcx(program, &directory.join(name), ifindex, side),
         FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
-            attach_clsact(program, uplink, side)
+            attach_clsact(program, ifindex, side.into())
         }
     }
 }
@@ -240,7 +238,7 @@ fn attach(
 fn attach_tcx(
     program: &mut SchedClassifier,
     pin: &Path,
-    uplink: &str,
+    ifindex: u32,
     side: TcAttachType,
 ) -> Result<(), KernelError> {
     if let Ok(pinned) = PinnedLink::from_pin(pin) {
@@ -251,24 +249,23 @@ fn attach_tcx(
         // The interface that it was attached to is gone, and the link with it.
         bpffs::unpin(pin)?;
     }
-    let first = TcAttachOptions::TcxOrder(LinkOrder::first());
-    let id = program.attach_with_options(uplink, side, first)?;
+    let id = program.attach(ifindex, TcAttach::Tcx { attach_type: side, order: LinkOrder::first() })?;
     let link = program.take_link(id)?;
     let link: FdLink = link.try_into()?;
     link.pin(pin).map(drop).map_err(Into::into)
 }
 
-fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> Result<(), KernelError> {
+fn attach_clsact(program: &mut SchedClassifier, ifindex: u32, parent: TcHandle) -> Result<(), KernelError> {
     // The qdisc may already exist. Any other failure also makes attaching fail.
-    let _ = tc::qdisc_add_clsact(uplink);
-    let replaced = SchedClassifierLink::attached(uplink, side, PRIORITY, HANDLE, None)
+    let _ = tc::qdisc_add_clsact(ifindex);
+    let replaced = SchedClassifierLink::attached(ifindex, parent, PRIORITY, HANDLE, None)
         .map_err(KernelError::from)
         .and_then(|link| Ok(program.attach_to_link(link)?));
     let id = match replaced {
         Ok(id) => id,
         Err(_) => {
-            let place = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
-            program.attach_with_options(uplink, side, TcAttachOptions::Netlink(place))?
+            let options = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
+            program.attach(ifindex, TcAttach::Netlink { parent, options })?
         }
     };
     // Dropping the link would detach the filter, which has to outlive this process. It owns no memory.
@@ -317,10 +314,10 @@ fn record_ids(config: &GateConfig, object: &Ebpf) -> io::Result<()> {
 }
 
 /// Removes our filters, if any. aya does not distinguish "not found" from "refused".
-fn detach_clsact(uplink: &str) {
+fn detach_clsact(ifindex: u32) {
     for (side, name) in SIDES {
-        if let Err(error) = tc::qdisc_detach_program(uplink, side, name) {
-            tracing::debug!(uplink, %error, "no clsact gate detached");
+        if let Err(error) = tc::qdisc_detach_program(ifindex, side.into(), name) {
+            tracing::debug!(ifindex, %error, "no clsact gate detached");
         }
     }
 }

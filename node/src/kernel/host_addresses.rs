@@ -45,7 +45,7 @@ impl HostAddresses {
         }
         for (address, what) in wanted {
             if self.known.get(&address) != Some(&what) {
-                self.map.insert(key(address), what, 0)?;
+                self.map.insert(&key(address), &what, 0)?;
                 self.known.insert(address, what);
             }
         }

@@ -6,7 +6,12 @@
 //!
 //! Source: `linux/netlink.h`, `linux/netfilter/nfnetlink.h`, `linux/netfilter/nf_tables.h`.
 
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
+use libc::NETLINK_NETFILTER;
+use rtnetlink::sys::{Socket, SocketAddr};
+use rustix::{
+    buffer::spare_capacity,
+    net::{RecvFlags, recv},
+};
 use std::{io, os::fd::AsFd as _, time::Duration};
 
 /// Replies are immediate; this only bounds the wait for a lost one.
@@ -91,7 +96,7 @@ pub(crate) struct Nfnetlink {
 
 impl Nfnetlink {
     pub(crate) fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         let wait = rustix::net::sockopt::Timeout::Recv;
@@ -215,7 +220,7 @@ impl Nfnetlink {
 
     fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut answer = Vec::with_capacity(ANSWER_BYTES_MAX);
-        self.socket.recv(&mut answer, 0)?;
+        recv(&self.socket, spare_capacity(&mut answer), RecvFlags::empty())?;
         Ok(answer)
     }
 

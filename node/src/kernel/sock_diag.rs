@@ -3,7 +3,12 @@
 //! **Invariant.** Every wait has a deadline. A dump with more than [`SOCKETS_MAX`] sockets is an error, never
 //! a truncated list.
 
-use rtnetlink::sys::{Socket, SocketAddr as NetlinkAddr, protocols::NETLINK_SOCK_DIAG};
+use libc::NETLINK_SOCK_DIAG;
+use rtnetlink::sys::{Socket, SocketAddr as NetlinkAddr};
+use rustix::{
+    buffer::spare_capacity,
+    net::{RecvFlags, recv},
+};
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -113,7 +118,7 @@ pub(crate) struct Diag {
 
 impl Diag {
     pub(crate) fn open() -> Result<Self, DiagError> {
-        let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+        let socket = Socket::new(NETLINK_SOCK_DIAG)?;
         socket.bind_auto()?;
         socket.connect(&NetlinkAddr::new(0, 0))?;
         let wait = rustix::net::sockopt::Timeout::Recv;
@@ -166,7 +171,7 @@ impl Diag {
         let mut answer = Vec::with_capacity(ENTRY_BYTES_MAX);
         loop {
             answer.clear();
-            self.socket.recv(&mut answer, 0)?;
+            recv(&self.socket, spare_capacity(&mut answer), RecvFlags::empty()).map_err(io::Error::from)?;
             let mut messages = Messages(&answer);
             let Some(message) = messages.find(|message| number(message, 8) == Some(self.sequence)) else {
                 continue;
@@ -207,7 +212,7 @@ impl Diag {
                 return Err(DiagError::Slow);
             }
             answer.clear();
-            self.socket.recv(&mut answer, 0)?;
+            recv(&self.socket, spare_capacity(&mut answer), RecvFlags::empty()).map_err(io::Error::from)?;
             for message in Messages(&answer) {
                 // Skip late replies to an earlier dump.
                 if number(message, 8) != Some(self.sequence) {

@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(checked(GOOD, &[AUTHORITY], "www.example.org").await, Front::AsExpected);
         let wrong = async |certificate, roots: &[&'static [u8]], name: &str, word: &str| {
             let checked = checked(certificate, roots, name).await;
-            assert!(matches!(&checked, Front::Other(why) if why.contains(word)), "{checked:?}");
+            std::assert_matches!(&checked, Front::Other(why) if why.contains(word));
         };
         wrong(EXPIRED, &[AUTHORITY], "www.example.org", "expired").await;
         wrong(GOOD, &[AUTHORITY], "shop.example.org", "not valid for name").await;

@@ -107,7 +107,7 @@ mod tests {
         }
         let bad = |line: &[u8], word: &str| {
             let judged = evaluate(line, range);
-            assert!(matches!(&judged, Probed::Bad(text) if text.contains(word)), "{judged:?}");
+            std::assert_matches!(&judged, Probed::Bad(text) if text.contains(word));
         };
         bad(b"HTTP/1.1 503 Service Unavailable\r\n", "status 503");
         bad(b"HTTP/1.1 2000 OK\r\n", "not HTTP");

@@ -23,8 +23,8 @@ pub mod watch;
 use netlink_packet_route::{
     AddressFamily,
     address::{
-        AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressProtocol, AddressScope,
-        CacheInfo,
+        AddressAttribute, AddressCacheInfo, AddressFlags, AddressHeaderFlags, AddressMessage,
+        AddressProtocol, AddressScope,
     },
 };
 use rtnl::{Rtnl, RtnlError, family};
@@ -152,7 +152,7 @@ fn message(address: IpAddr, ifindex: u32, valid_s: u32) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.family = family(address);
     message.header.index = ifindex;
-    let mut lifetime = CacheInfo::default();
+    let mut lifetime = AddressCacheInfo::default();
     lifetime.ifa_preferred = 0;
     lifetime.ifa_valid = valid_s;
     message.attributes = vec![
@@ -169,8 +169,8 @@ fn message(address: IpAddr, ifindex: u32, valid_s: u32) -> AddressMessage {
         }
         IpAddr::V6(_) => {
             message.header.prefix_len = 128;
-            message.header.flags = AddressHeaderFlags::Nodad;
-            let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
+            message.header.flags = AddressHeaderFlags::NoDad;
+            let flags = AddressFlags::NoDad | AddressFlags::NoPrefixRoute;
             message.attributes.push(AddressAttribute::Flags(flags));
         }
     }

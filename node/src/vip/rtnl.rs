@@ -6,6 +6,7 @@
 //! **Invariant.** A socket has one request in flight. Replies with another sequence number are skipped.
 #![expect(clippy::wildcard_enum_match_arm, reason = "netlink's enums are foreign and open-ended")]
 
+use libc::NETLINK_ROUTE;
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
     address::{AddressAttribute, AddressMessage},
@@ -15,12 +16,16 @@ use netlink_packet_route::{
 };
 use rtnetlink::{
     packet_core::{
-        NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkHeader,
-        NetlinkMessage, NetlinkPayload,
+        Emitable as _, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
+        NetlinkHeader, NetlinkMessage, NetlinkPayload,
     },
-    sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
+    sys::{Socket, SocketAddr},
 };
-use rustix::io::Errno;
+use rustix::{
+    buffer::spare_capacity,
+    io::Errno,
+    net::{RecvFlags, recv},
+};
 use std::{io, net::IpAddr, os::fd::AsFd as _, time::Duration};
 
 /// Replies are immediate; this only bounds the wait for a lost one.
@@ -86,7 +91,7 @@ impl Rtnl {
     /// [`RtnlError::Kernel`] if the kernel has no netlink, or no descriptor is left.
     pub fn open() -> Result<Self, RtnlError> {
         let failed = |source| RtnlError::Kernel { doing: "socket", source };
-        let mut socket = Socket::new(NETLINK_ROUTE).map_err(failed)?;
+        let socket = Socket::new(NETLINK_ROUTE).map_err(failed)?;
         socket.bind_auto().map_err(failed)?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed)?;
         rustix::net::sockopt::set_socket_timeout(
@@ -188,7 +193,7 @@ impl Rtnl {
                 RuleAttribute::FwMark(selected),
                 RuleAttribute::Table(table),
             ];
-            rule.attributes.extend(from.map(|name| RuleAttribute::Iifname(name.into())));
+            rule.attributes.extend(from.map(|name| RuleAttribute::IifName(name.into())));
             RouteNetlinkMessage::NewRule(rule)
         };
         for message in [
@@ -212,13 +217,10 @@ impl Rtnl {
         flags: u16,
     ) -> Result<Vec<RouteNetlinkMessage>, RtnlError> {
         self.sequence = self.sequence.wrapping_add(1);
-        let mut header = NetlinkHeader::default();
-        header.flags = NLM_F_REQUEST | flags;
-        header.sequence_number = self.sequence;
-        let mut request = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
+        let header = NetlinkHeader::new(NLM_F_REQUEST | flags, self.sequence, 0);
+        let mut bytes = Vec::new();
+        let request = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
+        request.emit(&mut bytes).map_err(|error| explain(doing, io::Error::other(error)))?;
         let answers = self.socket.send(&bytes, 0).and_then(|_| self.answers(flags != 0));
         answers.map_err(|source| explain(doing, source))
     }
@@ -228,7 +230,7 @@ impl Rtnl {
         let mut answers = Vec::new();
         loop {
             self.buffer.clear();
-            self.socket.recv(&mut self.buffer, 0)?;
+            recv(&self.socket, spare_capacity(&mut self.buffer), RecvFlags::empty())?;
             for message in datagram(&self.buffer) {
                 let (header, payload) = message?.into_parts();
                 if header.sequence_number != self.sequence {
@@ -236,7 +238,7 @@ impl Rtnl {
                 }
                 match payload {
                     NetlinkPayload::InnerMessage(answer) if answers.len() < DUMP_MAX => answers.push(answer),
-                    NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
+                    NetlinkPayload::Error(error) if !error.is_ack() => return Err(error.to_io()),
                     NetlinkPayload::Overrun(_) => return Err(Errno::NOBUFS.into()),
                     NetlinkPayload::Done(_) | NetlinkPayload::Error(_) => return Ok(answers),
                     _ => {}

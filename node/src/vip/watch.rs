@@ -12,10 +12,11 @@ use super::{
     rtnl::{self, Rtnl},
 };
 use crate::base::sys::await_reads;
+use libc::NETLINK_ROUTE;
 use netlink_packet_route::RouteNetlinkMessage;
 use rtnetlink::{
     packet_core::NetlinkPayload,
-    sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
+    sys::{Socket, SocketAddr},
 };
 use rustix::io::Errno;
 use std::{
@@ -82,8 +83,8 @@ pub struct Watch {
 impl Watch {
     /// Subscribes: every change from now on is reported.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
-        socket.set_non_blocking(true)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
+        socket.set_nonblocking(true)?;
         socket.bind(&SocketAddr::new(0, 0))?;
         for group in GROUPS {
             socket.add_membership(group)?;

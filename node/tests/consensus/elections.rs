@@ -2,6 +2,7 @@
 
 use super::forged::{Forged, Payload, bytes, only};
 use super::*;
+use stead_node::consensus::ConsensusError;
 use stead_proto::election::{ElectionCertificate, Electorate, Grant};
 use stead_proto::limits::TERM_JUMP_MAX;
 use stead_proto::sign::Signed;
@@ -30,6 +31,49 @@ fn grant_by(signer: u64, term: u64, candidate: u64, voter: u64) -> Signed<Grant>
     let (candidate, voter) = (NodeId(candidate), NodeId(voter));
     let grant = Grant { term, candidate, last: None, membership: Some(1_000), voter };
     key(signer).sign(CLUSTER, &grant).unwrap()
+}
+
+/// Two voters with two commands. #2 has accepted #1 as leader of the next term, and has none of its entries yet. Returns the last entry.
+async fn before_a_hostile_term() -> (Cluster, (u64, u64, u64)) {
+    let cluster = Cluster::of(2, Compaction::default()).await;
+    cluster.elect(1).await;
+    cluster.write(1, "one").await;
+    cluster.write(1, "two").await;
+    cluster.agree().await;
+    cluster.kill(1);
+    let (term, index) = cluster.node(2).status().last_log.unwrap();
+    let certificate = ElectionCertificate::of(vec![grant(term + 1, 1, 1), grant(term + 1, 1, 2)]);
+    let elected = bytes(&Forged::Elected { ballot: (term + 1, 1, true), certificate });
+    cluster.node(2).handle(1, &elected).await.unwrap();
+    (cluster, (term, 1, index))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_position_that_came_with_refused_entries_is_not_remembered() {
+    let (cluster, last @ (term, _, index)) = before_a_hostile_term().await;
+    let (ballot, missing) = ((term + 1, 1, true), Some((term, 1, index + 50)));
+    let next = vec![((term + 1, 1, index + 1), Payload::Command(b"not committed".to_vec()))];
+    for frame in [
+        Forged::Append { ballot, prev: missing, entries: vec![], commit: missing },
+        Forged::Append { ballot, prev: Some(last), entries: next, commit: None },
+        Forged::Append { ballot, prev: Some(last), entries: vec![], commit: None },
+    ] {
+        cluster.node(2).handle(1, &bytes(&frame)).await.unwrap();
+    }
+    let applied = cluster.node(2).await_applied(index + 1, Duration::from_millis(300)).await;
+    std::assert_matches!(applied, Err(ConsensusError::Timeout));
+}
+
+/// Of two voters, nobody else can confirm a snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_contradicts_a_committed_entry_is_refused() {
+    let (cluster, (term, _, index)) = before_a_hostile_term().await;
+    let image = (Some((term + 1, 1, index)), None, only(1), b"[]".to_vec());
+    let name = format!("{index:020}-{:032x}", 7);
+    let frame = bytes(&Forged::Snapshot { ballot: (term + 1, 1, true), name, image });
+    let refused = cluster.node(2).handle(1, &frame).await;
+    std::assert_matches!(refused, Err(HandleError::Gate(GateError::OtherHistory { .. })));
+    assert_eq!(cluster.ledgers[&2].commands(), [b"one".to_vec(), b"two".to_vec()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -70,12 +70,9 @@ async fn a_rebuild_in_a_mesh_of_three_needs_both_peers() {
     cluster.kill(2);
     let before = cluster.ledgers[&3].commands();
     let refused = cluster.node(3).reload_state().await;
-    assert!(
-        matches!(
-            refused,
-            Err(ReloadError::Unvouched(HandleError::UnconfirmedSnapshot { given: 1, needed: 2, .. }))
-        ),
-        "{refused:?}"
+    std::assert_matches!(
+        refused,
+        Err(ReloadError::Unvouched(HandleError::UnconfirmedSnapshot { given: 1, needed: 2, .. }))
     );
     assert_eq!(cluster.ledgers[&3].commands(), before);
 }

@@ -24,8 +24,8 @@ fn each_kind_of_frame_is_judged_as_the_header_says_and_in_a_few_nanoseconds() {
             object.take_map("gate_slots").unwrap().try_into().unwrap();
         let mut expiries: aya::maps::Array<_, u64> =
             object.take_map("gate_expiries").unwrap().try_into().unwrap();
-        slots.insert(VIP4.to_ipv6_mapped().octets(), 7, 0).unwrap();
-        slots.insert(VIP6.octets(), 9, 0).unwrap();
+        slots.insert(&VIP4.to_ipv6_mapped().octets(), &7, 0).unwrap();
+        slots.insert(&VIP6.octets(), &9, 0).unwrap();
         for name in ["stead_ingress", "stead_egress"] {
             let program: &mut SchedClassifier = object.program_mut(name).unwrap().try_into().unwrap();
             program.load().unwrap();
@@ -52,7 +52,7 @@ fn each_kind_of_frame_is_judged_as_the_header_says_and_in_a_few_nanoseconds() {
             );
         }
         for slot in [7, 9] {
-            expiries.set(slot, in_ms(60_000).as_ns(), 0).unwrap();
+            expiries.set(slot, &in_ms(60_000).as_ns(), 0).unwrap();
         }
         for case in cases() {
             assert_eq!(judge("stead_egress", &case.frame, 1).0, -1, "open egress: {}", case.what);

@@ -127,7 +127,7 @@ fn a_cleared_limit_is_reported_and_restored() {
         let mut sensors = open();
         let rate = Rate { per_second: 10, burst: 23 };
         sensors.limit_raw_syns(RawSynLimit { rate, spared: vec![] });
-        limit_of(2_300_000_000).set(0, [0, 0], 0).unwrap();
+        limit_of(2_300_000_000).set(0, &[0, 0], 0).unwrap();
         wait_for("the sensor to report it", || {
             sensors.read();
             sensors.missing().iter().any(|lacking| lacking.why.contains("limit on raw-socket SYNs"))
@@ -157,7 +157,7 @@ fn the_limit_also_survives_a_clean_exit() {
 
 fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
     let pin = std::path::Path::new("/sys/fs/bpf/stead/here-sensor");
-    let attached = || SchedClassifier::query_tcx("uplink", TcAttachType::Egress).unwrap().1.len();
+    let attached = || SchedClassifier::query_tcx(c"uplink", TcAttachType::Egress).unwrap().1.len();
     bench(move |bench| {
         let pinned = pin.join(bench.uplink.ifindex.to_string()).join("sensor_egress");
         let mut first = open();

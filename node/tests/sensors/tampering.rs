@@ -45,7 +45,7 @@ impl Theirs {
             Ebpf::load(aya::include_bytes_aligned!("../../src/flood/sensors/bpf/sensor.bpf.o")).unwrap();
         let program: &mut SchedClassifier = object.program_mut("sensor_egress").unwrap().try_into().unwrap();
         program.load().unwrap();
-        let id = program.attach("uplink", TcAttachType::Egress).unwrap();
+        let id = program.attach(c"uplink", TcAttachType::Egress).unwrap();
         let link = program.take_link(id).unwrap();
         let program = program.info().unwrap().id();
         run("tc qdisc add dev uplink clsact");
@@ -74,7 +74,12 @@ fn rules() -> String {
 }
 
 fn attached(side: TcAttachType) -> Vec<u32> {
-    SchedClassifier::query_tcx("uplink", side).unwrap().1.iter().map(aya::programs::ProgramInfo::id).collect()
+    SchedClassifier::query_tcx(c"uplink", side)
+        .unwrap()
+        .1
+        .iter()
+        .map(aya::programs::ProgramInfo::id)
+        .collect()
 }
 
 /// Detaches a program's link by its ID, as any privileged process can.

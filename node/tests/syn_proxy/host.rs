@@ -90,7 +90,7 @@ fn a_proxy_that_blocks_all_visitors_is_turned_off() {
             report = syn_proxy.maintain().err();
             std::thread::sleep(Duration::from_millis(50));
         }
-        assert!(matches!(report, Some(SynProxyError::Starved)), "{report:?}");
+        std::assert_matches!(report, Some(SynProxyError::Starved));
         println!("FIGURE a proxy without ACKs was turned off after {:?}", start.elapsed());
         bench.at_peer(|| visit(vip(false)).unwrap());
         drop(flood);

@@ -111,10 +111,7 @@ fn a_quarantine_takes_back_a_release_that_is_on_its_way() {
     end_turn(&mut world, Ending::Stored(LISTING));
     quarantine::scan(&mut world, holder);
     let duty = state(&world).release_duty(turn(&world).unwrap());
-    assert!(
-        matches!(duty, Some(Duty::InstallKept { release, .. }) if release.fingerprint[0] == 1),
-        "{duty:?}"
-    );
+    std::assert_matches!(duty, Some(Duty::InstallKept { release, .. }) if release.fingerprint[0] == 1);
     finish(&mut world);
     assert_eq!(approved(&world), Some(1));
 }

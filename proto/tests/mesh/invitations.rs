@@ -77,16 +77,13 @@ fn a_ticket_admits_only_one_server_with_one_address() {
     let home = member(4).addresses[0];
     let everywhere = Member { role: Role::Learner, addresses: vec![home, home], ..member(4) };
     let outcome = bare.order_of(TICKET, 11, Act::Admit(Box::new(everywhere)));
-    assert!(matches!(outcome, Outcome::Refused(Refusal::Role { .. })), "{outcome:?}");
+    std::assert_matches!(outcome, Outcome::Refused(Refusal::Role { .. }));
     let promoted = set(TICKET, OperatorRole::Admin);
     for (act, why) in
         [(promoted, "belongs to a ticket"), (invite(1, "x", 1_000), "invalid or already in use")]
     {
         let outcome = bare.order_of(ANN, 12, act);
-        assert!(
-            matches!(&outcome, Outcome::Refused(Refusal::Because(text)) if text.to_string().contains(why)),
-            "{outcome:?}"
-        );
+        std::assert_matches!(&outcome, Outcome::Refused(Refusal::Because(text)) if text.to_string().contains(why));
     }
 }
 
@@ -99,7 +96,7 @@ fn tickets_are_revoked_when_their_admin_loses_the_role() {
         assert_eq!(bare.order_of(BOB, 11, invite(TICKET, &name(4), 1_000)), Outcome::Done);
         assert_eq!(bare.order_of(ANN, 12, ends), Outcome::Done);
         let outcome = bare.order_of(TICKET, 13, coming(4, Role::Learner));
-        assert!(matches!(outcome, Outcome::Refused(Refusal::UnknownOperator)), "{outcome:?}");
+        std::assert_matches!(outcome, Outcome::Refused(Refusal::UnknownOperator));
     }
 }
 

@@ -148,7 +148,7 @@ fn a_leader_alone_cannot_end_probation() {
         let mut state = state(&world);
         let bytes = stead_proto::codec::encode(&command, 1 << 18).unwrap();
         let outcome = state.apply(state.applied + 1, &bytes);
-        assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+        std::assert_matches!(outcome, Outcome::Refused(_));
     }
     let both = vec![report(&world, 1, day, 10), report(&world, 2, day, 10)];
     let command = Command::EndProbation { node: NEW, reports: both, unix_ms: 0 };

@@ -82,7 +82,7 @@ impl Supervisor {
         let rules = Rules {
             uplink: self.uplink.clone(),
             // A server that is alone refuses visitors, so that their browsers try the next address.
-            forwarder: Some(port).filter(|_| !activity.connected.is_empty() || wanted.awaits_own_start()),
+            forwarder: (!activity.connected.is_empty() || wanted.awaits_own_start()).then_some(port),
             ports: wanted.diverted_percent.clone(),
             proxy_ports: table.routes.values().filter_map(|route| route.proxy_port).collect(),
             own,

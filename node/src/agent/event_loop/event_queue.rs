@@ -123,7 +123,7 @@ mod tests {
             match event_queue.next(Instant::NEVER, None).await {
                 Work::Event(Event::Datagram { .. }) => floods += 1,
                 Work::Event(event) => {
-                    assert!(matches!(event, Event::Stop | Event::Reached), "{event:?}");
+                    std::assert_matches!(event, Event::Stop | Event::Reached);
                     heard += 1;
                 }
                 Work::Query(_) => asked += 1,

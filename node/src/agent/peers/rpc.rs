@@ -177,6 +177,6 @@ mod tests {
         assert_eq!(client.call(2, vec![7], Duration::ZERO).await, Ok(vec![CONSENSUS, 7]));
         client.joined.store(false, Ordering::Release);
         let answer = client.call(2, vec![7], Duration::ZERO).await;
-        assert!(matches!(answer, Err(RaftClientError::Unreachable(_))), "{answer:?}");
+        std::assert_matches!(answer, Err(RaftClientError::Unreachable(_)));
     }
 }

@@ -67,7 +67,7 @@ impl LocalAddresses {
                     // The map is full, so any of these SYNs may be local.
                     return Ok(foreign);
                 }
-                self.addresses.insert(key, 1, 0)?;
+                self.addresses.insert(&key, &1, 0)?;
                 if foreign > 0
                     && let Ok(count) = self.foreign.get(&key, 0)
                 {

@@ -76,7 +76,7 @@ impl Sensors {
     fn detect_tampering(&mut self) -> bool {
         let ifindex = self.ifindex.unwrap_or_default();
         let egress = self.egress.as_mut().and_then(|egress| {
-            if !egress.is_attached(&self.name, ifindex) {
+            if !egress.is_attached(ifindex) {
                 Some("another process detached its program")
             } else if !egress.limit_is_intact() {
                 Some("another process changed its limit on raw-socket SYNs")
@@ -159,7 +159,7 @@ impl Sensors {
         if let Err(why) = egress.pin(instance, ifindex) {
             tracing::warn!(%why, "SYN packets from raw sockets are limited only while this agent runs");
             self.instance = None;
-            if !egress.is_attached(&self.name, ifindex) {
+            if !egress.is_attached(ifindex) {
                 self.egress = None;
                 // The next reading reopens it.
                 self.tried_last = now().before(RETRY);

@@ -31,7 +31,7 @@ impl PeerSynCounter {
         }
         for address in addresses {
             if !self.last.contains_key(address) {
-                self.counts.insert(key(*address), 0, 0)?;
+                self.counts.insert(&key(*address), &0, 0)?;
                 self.last.insert(*address, 0);
             }
         }

@@ -56,10 +56,10 @@ impl RawSynLimiter {
         for key in wanted.spared.iter().map(|prefix| key(*prefix)) {
             // Older kernels refuse to overwrite an entry of a full trie.
             if written.iter().all(|known| !is_same(known, &key)) {
-                self.spared.insert(&key, 0, 0)?;
+                self.spared.insert(&key, &0, 0)?;
             }
         }
-        self.limit.set(0, interval_and_slack(wanted.rate), 0)?;
+        self.limit.set(0, &interval_and_slack(wanted.rate), 0)?;
         self.written = Some(wanted.clone());
         Ok(())
     }

@@ -93,7 +93,7 @@ impl Window {
     /// `struct window` of the kernel's program.
     pub(super) fn parse(bytes: &[u8; WINDOW_BYTES]) -> Self {
         let (registers, buckets) = bytes.split_at(REGISTERS);
-        let buckets = buckets.chunks_exact(BUCKET_BYTES).map(|raw| {
+        let buckets = buckets.as_chunks::<BUCKET_BYTES>().0.iter().map(|raw| {
             let number = |at: usize| raw.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or_default();
             Bucket {
                 address: raw.first_chunk().copied().unwrap_or_default(),

@@ -24,7 +24,7 @@ use aya::{
     maps::{Array, MapData, MapError, PerCpuArray, PerCpuValues},
     programs::{
         LinkOrder, ProgramError, SchedClassifier, TcAttachType,
-        tc::{self, NlOptions, SchedClassifierLink, TcAttachOptions, TcError, TcHandle},
+        tc::{self, NlOptions, SchedClassifierLink, TcAttach, TcError, TcHandle},
     },
 };
 use std::{collections::BTreeSet, fmt, net::IpAddr};
@@ -112,7 +112,7 @@ impl BpfSynCounter {
             sensor.limit_raw_syns(forged)?;
         }
         for (side, program) in SIDES {
-            let link = attach(&mut sensor.object, &uplink.name, hook, side, program);
+            let link = attach(&mut sensor.object, uplink.ifindex, hook, side, program);
             sensor.links.push(link.map_err(|error| KernelError::Attach {
                 what: "sensor",
                 uplink: uplink.name.clone(),
@@ -221,14 +221,14 @@ impl BpfSynCounter {
 
     /// Whether the programs are still attached. If another program detached them, the counters would wrongly
     /// read zero.
-    pub(super) fn is_attached(&mut self, uplink: &str, ifindex: u32) -> bool {
+    pub(super) fn is_attached(&mut self, ifindex: u32) -> bool {
         let hook = self.hook;
         SIDES.into_iter().all(|(side, name)| {
             let program = self.object.program_mut(name).and_then(|program| program.try_into().ok());
             let Some(program): Option<&mut SchedClassifier> = program else { return false };
             match hook {
                 Hook::Tcx => is_in_tcx(program, ifindex, side),
-                Hook::Clsact => is_filter(program, uplink, side),
+                Hook::Clsact => is_filter(program, ifindex, side),
             }
         })
     }
@@ -263,7 +263,7 @@ impl BpfSynCounter {
 
     fn write_settings(&mut self) -> Result<(), MapError> {
         let [a, b, c, d] = self.window.to_ne_bytes();
-        self.settings.set(0, [self.seed, u64::from_ne_bytes([a, b, c, d, 0, 0, 0, 0])], 0)
+        self.settings.set(0, &[self.seed, u64::from_ne_bytes([a, b, c, d, 0, 0, 0, 0])], 0)
     }
 }
 
@@ -285,7 +285,7 @@ fn seed() -> Result<u64, KernelError> {
 
 fn attach(
     object: &mut Ebpf,
-    uplink: &str,
+    ifindex: u32,
     hook: Hook,
     side: TcAttachType,
     name: &str,
@@ -294,39 +294,37 @@ fn attach(
     let program: &mut SchedClassifier = program.try_into()?;
     program.load()?;
     let id = match hook {
-        Hook::Tcx => {
-            let first = TcAttachOptions::TcxOrder(LinkOrder::first());
-            program.attach_with_options(uplink, side, first)
-        }
+        Hook::Tcx => program.attach(ifindex, TcAttach::Tcx { attach_type: side, order: LinkOrder::first() }),
         Hook::Clsact => {
             // The qdisc may already exist. Any other failure also makes attaching fail.
-            let _ = tc::qdisc_add_clsact(uplink);
+            let _ = tc::qdisc_add_clsact(ifindex);
             // The filter of an earlier run that could not clean up is replaced.
-            SchedClassifierLink::attached(uplink, side, PRIORITY, HANDLE, None)
+            SchedClassifierLink::attached(ifindex, side.into(), PRIORITY, HANDLE, None)
                 .map_err(|error| ProgramError::TcError(TcError::IoError(error)))
                 .and_then(|earlier| program.attach_to_link(earlier))
-                .or_else(|_| program.attach_with_options(uplink, side, filter()))
+                .or_else(|_| program.attach(ifindex, filter(side)))
         }
     };
     id.and_then(|id| program.take_link(id)).map_err(Into::into)
 }
 
-const fn filter() -> TcAttachOptions {
-    TcAttachOptions::Netlink(NlOptions { priority: PRIORITY, handle: HANDLE, classid: None })
+fn filter(side: TcAttachType) -> TcAttach {
+    let options = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
+    TcAttach::Netlink { parent: side.into(), options }
 }
 
 fn is_in_tcx(program: &SchedClassifier, ifindex: u32, side: TcAttachType) -> bool {
     let side = match side {
         TcAttachType::Ingress => sys::TCX_INGRESS,
-        TcAttachType::Egress | TcAttachType::Custom(_) => sys::TCX_EGRESS,
+        TcAttachType::Egress => sys::TCX_EGRESS,
     };
     let Ok(ours) = program.info() else { return false };
     sys::attached_programs(ifindex, side).is_ok_and(|ids| ids.contains(&ours.id()))
 }
 
 /// The kernel refuses a second filter with the same handle, so success means that ours was gone.
-fn is_filter(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> bool {
-    match program.attach_with_options(uplink, side, filter()) {
+fn is_filter(program: &mut SchedClassifier, ifindex: u32, side: TcAttachType) -> bool {
+    match program.attach(ifindex, filter(side)) {
         // Dropping the link detaches it; the caller then reopens the sensor.
         Ok(id) => program.take_link(id).is_err(),
         Err(ProgramError::TcError(TcError::NetlinkError(error))) => {

@@ -115,7 +115,7 @@ pub fn cluster_of_unit(unit: &str) -> Option<(u16, &str)> {
     let (version, name) = instance.strip_suffix(".service").unwrap_or(instance).split_once('-')?;
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
-    Some((version.parse().ok()?, name)).filter(|_| is_plain && unit.len() <= UNIT_BYTES_MAX)
+    (is_plain && unit.len() <= UNIT_BYTES_MAX).then_some((version.parse().ok()?, name))
 }
 
 pub(crate) fn check(site: &Site, report_error: &mut impl FnMut(String, String)) {

@@ -85,7 +85,6 @@ impl fmt::Display for FilePath {
 }
 
 /// The outermost first, without the top one.
-#[must_use]
 pub fn directories_above(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
     ends.filter_map(|(end, _)| path.get(..end))

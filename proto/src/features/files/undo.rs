@@ -72,7 +72,7 @@ impl<Kept> Runs<Kept> {
     /// Takes the receipts in the order of their times.
     pub fn add(&mut self, path: FilePath, next: Receipt<Kept>) {
         let Undo { node, since_unix_ms } = self.undo;
-        self.senders.extend(Some(next.from).filter(|_| next.unix_ms >= since_unix_ms));
+        self.senders.extend((next.unix_ms >= since_unix_ms).then_some(next.from));
         if next.from != node {
             return;
         }

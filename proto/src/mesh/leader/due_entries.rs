@@ -165,7 +165,7 @@ impl Mesh {
             && !self.sanctions.demoted().contains(&from);
         if self.raft.leading && may_ask {
             let received = self.due_entries.received.entry(from).or_default();
-            received.extend(Some(command).filter(|_| received.len() < PROPOSALS_MAX));
+            received.extend((received.len() < PROPOSALS_MAX).then_some(command));
         }
     }
 }

@@ -112,7 +112,6 @@ impl Way {
 }
 
 /// Entry point of the flooder process.
-#[must_use]
 pub fn main(arguments: &[OsString]) -> ExitCode {
     match Order::try_parse_from(arguments.iter().skip(1)).map_err(Into::into).and_then(|order| flood(&order))
     {

@@ -91,7 +91,6 @@ pub struct HonestRun {
 }
 
 /// Entry point of the client process.
-#[must_use]
 pub(crate) fn main(arguments: &[OsString]) -> ExitCode {
     let order = Order::try_parse_from(arguments.iter().skip(1)).map_err(anyhow::Error::from);
     match order.and_then(|order| Ok(serde_json::to_string(&open(&order)?)?)) {

@@ -182,7 +182,7 @@ impl Redis {
         let files = listed.iter().map(|(path, _)| Ok(self.tree.read(path)?.map(|file| (path, file))));
         let files: Option<Vec<_>> = files.collect::<io::Result<_>>()?;
         let layout = |(path, stamp): &(FilePath, Stamp)| {
-            (path.clone(), Some(*stamp).filter(|_| Part::of(path) == Some(Part::Manifest)))
+            (path.clone(), (Part::of(path) == Some(Part::Manifest)).then_some(*stamp))
         };
         let is_same = self.list()?.iter().map(layout).eq(listed.iter().map(layout));
         Ok(files.filter(|_| is_same))

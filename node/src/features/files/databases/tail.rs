@@ -79,7 +79,7 @@ impl Reader {
         let Some(before) = self.seen.take() else { return false };
         if let Some((now, patch)) = self.attempt(|now, log| Some((now, now.changes_since(&before, log)?))) {
             self.patch.extend(patch);
-            self.seen = Some(now).filter(|_| !self.patch.is_too_large());
+            self.seen = (!self.patch.is_too_large()).then_some(now);
         }
         if self.seen.is_none() {
             self.patch = Patch::default();

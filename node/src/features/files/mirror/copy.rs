@@ -126,7 +126,7 @@ impl LocalCopy {
         let (offer, is_original) = (self.offer.clone(), self.record.is_original);
         let scanner = self.scanner()?;
         // In the first pass, all blocks are new.
-        let spool = Some(&offer.spool).filter(|_| is_original && scanner.busy.is_some());
+        let spool = (is_original && scanner.busy.is_some()).then_some(&offer.spool);
         scanner.doubt(std::mem::take(&mut offer.lock().outdated));
         scanner.pass(Pass { processes, spool, paused_until })
     }

@@ -71,10 +71,7 @@ fn a_peer_cannot_read_or_guess_what_is_not_listed() {
     holder.run("rm -r d; ln -s .. d");
     let guess = |name| BlockAt { path: path(name), number: 0, bytes: 1, hash: Hash::of(b"s").0 };
     let answer = holder.as_peer().ask(Question::BlocksAt(["d/secret", "var/cache/secret"].map(guess).into()));
-    assert!(
-        matches!(&answer, Some(Answer::Files(all)) if all.iter().all(|data| data.is_empty())),
-        "{answer:?}"
-    );
+    std::assert_matches!(&answer, Some(Answer::Files(all)) if all.iter().all(|data| data.is_empty()));
 }
 
 #[needs(root)]
