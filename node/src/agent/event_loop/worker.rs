@@ -30,7 +30,7 @@ use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::base::clock;
 use crate::base::identity::Identity;
 use crate::consensus::Consensus;
-use crate::features::{Links, fence, notify, pages, placement};
+use crate::features::{Links, fence, jobs, notify, pages};
 use crate::{dns, log_events, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
@@ -237,7 +237,7 @@ impl Worker {
         let state = self.states.borrow().clone();
         let (comparisons, events) = (self.links.comparisons.clone(), self.events.clone());
         tokio::spawn(async move {
-            let is_deployed = placement::has_stopped_job(&state.site, &endpoint).await
+            let is_deployed = jobs::has_stopped_job(&state.site, &endpoint).await
                 || comparisons.is_just_deployed(had).await;
             let _ = events.send(Observation::Deployed(is_deployed).into()).await;
         });

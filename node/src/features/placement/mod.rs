@@ -2,7 +2,6 @@
 
 mod connections;
 mod login_message;
-mod stopped_jobs;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +14,6 @@ use tokio::task::spawn_blocking;
 use super::Context;
 use crate::host::Root;
 use crate::host::work::{self, Work};
-
-pub(crate) use stopped_jobs::has_stopped_job;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
