@@ -8,9 +8,8 @@
 
 use super::elections::Elections;
 use super::gate::{self, GateError, Sent};
-use super::machine;
 use super::quorum_contact::QuorumContact;
-use super::types::{Image, LogId, Snapshot, TypeConfig, Vote};
+use super::types::{LogId, NamedImage, Snapshot, TypeConfig, Vote};
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use futures_util::future::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -169,7 +168,7 @@ impl Peer {
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
-    type SnapshotData = Image;
+    type SnapshotData = NamedImage;
 
     async fn append_entries(
         &mut self,
@@ -256,9 +255,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let deadline = option.hard_ttl();
         let ballot = Ballot::from(&vote);
         let unusable = |failure: Failure| StreamingError::Unreachable(Unreachable::new(&failure));
+        let NamedImage { name, bytes } = snapshot.snapshot;
         let image: SnapshotImage =
-            codec::decode(&snapshot.snapshot, SNAPSHOT_BYTES_MAX).map_err(|error| unusable(error.into()))?;
-        let frame = Frame::Snapshot { ballot, name: machine::snapshot_name(&image), image };
+            codec::decode(&bytes, SNAPSHOT_BYTES_MAX).map_err(|error| unusable(error.into()))?;
+        let frame = Frame::Snapshot { ballot, name, image };
         let frame = codec::encode(&frame, SNAPSHOT_BYTES_MAX).map_err(|error| unusable(error.into()))?;
         let answer = tokio::select! {
             answer = self.lead(ballot, frame, Sent::Snapshot(ballot), deadline) => answer,

@@ -215,7 +215,7 @@ pub(crate) fn snapshot_name(index: u64, nonce: u128) -> String {
     format!("{index:020}-{nonce:032x}")
 }
 
-/// Older releases make file names of them, so a peer may not choose them freely.
+/// Names become file names, so a peer may not choose them freely.
 fn is_snapshot_name(index: u64, name: &str) -> bool {
     name.strip_prefix(&format!("{index:020}-"))
         .is_some_and(|nonce| nonce.len() == 32 && nonce.bytes().all(|byte| byte.is_ascii_hexdigit()))

@@ -7,7 +7,7 @@ use super::Consensus;
 use super::error::HandleError;
 use super::gate::{self, GateError};
 use super::membership_rules::MembershipCheck;
-use super::types::{Entry, LogId, Snapshot, StoredMembership, TypeConfig, Vote};
+use super::types::{Entry, LogId, NamedImage, Snapshot, StoredMembership, TypeConfig, Vote};
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use crate::storage::Space;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -62,7 +62,7 @@ impl Consensus {
                 self.append(ballot, prev, entries, commit, bytes).await
             }
             Frame::Vote { ballot, last } => self.vote(ballot, last).await,
-            Frame::Snapshot { ballot, image, .. } => self.snapshot(ballot, image, bytes).await,
+            Frame::Snapshot { ballot, name, image } => self.snapshot(ballot, name, image, bytes).await,
             Frame::Elected { ballot, certificate } => self.elected(ballot, certificate).await,
             Frame::Vouch { index } => Ok(self.answer_digest(index)),
             Frame::Image { index } => Ok(self.show_image(index)),
@@ -175,6 +175,7 @@ impl Consensus {
     async fn snapshot(
         &self,
         ballot: Ballot,
+        name: String,
         image: SnapshotImage,
         bytes: usize,
     ) -> Result<Answer, HandleError> {
@@ -193,7 +194,7 @@ impl Consensus {
         // openraft panics at a snapshot that contradicts a committed entry.
         let _turn = self.appending.lock().await;
         self.check_ids(ballot, image.last, &[], None).await?;
-        let snapshot = Snapshot { meta: image.meta(), snapshot: bytes };
+        let snapshot = Snapshot { meta: image.meta(), snapshot: NamedImage { name, bytes } };
         let response = self.raft.install_full_snapshot(ballot.into(), snapshot).await;
         let response = response.map_err(|_| HandleError::Stopped)?;
         Ok(Answer::Snapshot { ballot: Ballot::from(&response.vote) })

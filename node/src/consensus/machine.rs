@@ -6,10 +6,10 @@
 //! learns of it. A full disk delays a snapshot but never fails it.
 
 use super::checkpoints::{self, Checkpoints};
-use super::gate;
+use super::gate::snapshot_name;
 use super::types::{
-    Command, Entry, Image, LogId, Outcome, SharedReplica, Snapshot, SnapshotMeta, StoredMembership,
-    TypeConfig,
+    Command, Entry, Image, LogId, NamedImage, Outcome, SharedReplica, Snapshot, SnapshotMeta,
+    StoredMembership, TypeConfig,
 };
 use super::wire::SnapshotImage;
 use crate::consensus::ReplicaError;
@@ -128,14 +128,12 @@ async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> io:
     }
 }
 
-/// A new name for this snapshot.
-pub(super) fn snapshot_name(image: &SnapshotImage) -> String {
-    let nonce = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos());
-    gate::snapshot_name(image.last.map_or(0, |id| id.index), nonce)
+fn nonce() -> u128 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos())
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
-    type SnapshotData = Image;
+    type SnapshotData = NamedImage;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -162,26 +160,27 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Builder { image, store: self.store.clone() }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Image) -> io::Result<()> {
-        let image = decode(&snapshot).map_err(io::Error::other)?;
-        self.adopt(meta, &image, &snapshot).map_err(io::Error::other)?;
-        store_snapshot(&self.store, &snapshot_name(&image), snapshot).await
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: NamedImage) -> io::Result<()> {
+        let image = decode(&snapshot.bytes).map_err(io::Error::other)?;
+        self.adopt(meta, &image, &snapshot.bytes).map_err(io::Error::other)?;
+        store_snapshot(&self.store, &snapshot.name, snapshot.bytes).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let Some((_, bytes)) = self.store.snapshot().map_err(io::Error::other)? else { return Ok(None) };
+        let Some((name, bytes)) = self.store.snapshot().map_err(io::Error::other)? else { return Ok(None) };
         let image = decode(&bytes).map_err(io::Error::other)?;
-        Ok(Some(Snapshot { meta: image.meta(), snapshot: bytes }))
+        Ok(Some(Snapshot { meta: image.meta(), snapshot: NamedImage { name, bytes } }))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    type SnapshotData = Image;
+    type SnapshotData = NamedImage;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let bytes = self.image.clone().map_err(io::Error::other)?;
         let image = decode(&bytes).map_err(io::Error::other)?;
-        store_snapshot(&self.store, &snapshot_name(&image), bytes.clone()).await?;
-        Ok(Snapshot { meta: image.meta(), snapshot: bytes })
+        let name = snapshot_name(image.last.map_or(0, |id| id.index), nonce());
+        store_snapshot(&self.store, &name, bytes.clone()).await?;
+        Ok(Snapshot { meta: image.meta(), snapshot: NamedImage { name, bytes } })
     }
 }

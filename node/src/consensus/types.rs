@@ -26,6 +26,13 @@ pub(crate) struct Outcome(pub(crate) Vec<u8>);
 /// An encoded [`super::wire::SnapshotImage`].
 pub(crate) type Image = Vec<u8>;
 
+/// What openraft passes around as a snapshot's data.
+pub(super) struct NamedImage {
+    /// The same on every node that receives the snapshot.
+    pub(super) name: String,
+    pub(super) bytes: Image,
+}
+
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = Command,
@@ -40,7 +47,7 @@ pub(super) type Vote = openraft::Vote<LeaderId>;
 pub(super) type Membership = openraft::Membership<u64, EmptyNode>;
 pub(super) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 pub(super) type Entry = openraft::Entry<LeaderId, EntryPayload<Command, Membership>>;
-pub(super) type Snapshot = openraft::Snapshot<LeaderId, Membership, Image>;
+pub(super) type Snapshot = openraft::Snapshot<LeaderId, Membership, NamedImage>;
 pub(super) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 pub(super) type Watch<T> = WatchReceiverOf<TypeConfig, T>;

@@ -80,7 +80,7 @@ pub(crate) enum Frame {
         /// The candidate's last entry.
         last: Option<EntryId>,
     },
-    /// A leader's snapshot. Releases up to 0.22 store it under `name`.
+    /// A leader's snapshot.
     Snapshot { ballot: Ballot, name: String, image: SnapshotImage },
     /// An election certificate. Any node may send it.
     Elected { ballot: Ballot, certificate: ElectionCertificate },
