@@ -365,6 +365,8 @@ fn stop_is_immediate_even_while_processes_are_being_started() {
                 holding.stop().await;
                 let application = hung_application(port).await;
                 assert!(reaches(VIP, &application).await);
+                // A process that is being started has a copy of this listener too, which would keep the port.
+                rustix::net::shutdown(&application, rustix::net::Shutdown::Both).unwrap();
             }
         };
         std::panic::catch_unwind(|| {

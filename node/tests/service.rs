@@ -468,6 +468,8 @@ async fn a_fast_application_that_answers_no_visitor_is_down_before_its_checks_fa
     until(&mut events, "web", "healthy").await;
     let pause = async || {
         application.answer_with(0);
+        // Only a request after the last check counts, and the kernel tells its age in ticks of up to 10 ms.
+        sleep(Duration::from_millis(20)).await;
         let mut visitor = TcpStream::connect(application.address).await.unwrap();
         visitor.write_all(b"GET /").await.unwrap();
         (visitor, Instant::now())
