@@ -25,6 +25,9 @@ async fn with_one_behind(nodes: u64) -> Cluster {
     for i in 0..400 {
         cluster.write(1, &format!("write {i}")).await;
     }
+    // The leader compacts its log in the background. Until then, the node could catch up from the log.
+    until("the leader has compacted its log", || cluster.node(1).commands_after(0).unwrap().len() < 400)
+        .await;
     // In one step, so that the leader never reaches the node.
     cluster.net.0.lock().unwrap().cut = BTreeSet::from([(1, nodes)]);
     cluster
