@@ -53,7 +53,7 @@ impl Machine {
         if let Some((name, bytes)) = machine.store.snapshot()? {
             let image = decode(&bytes).map_err(|error| StoreError::unreadable(&name, &error))?;
             let lost = |why: String| StoreError::Lost { file: name.clone().into(), why };
-            machine.adopt(&image.meta(), &image, &bytes).map_err(|error| lost(error.to_string()))?;
+            machine.adopt(&image, &bytes).map_err(|error| lost(error.to_string()))?;
         }
         Ok(machine)
     }
@@ -63,19 +63,14 @@ impl Machine {
         self.last.map(|id| id.index)
     }
 
-    fn adopt(
-        &mut self,
-        meta: &SnapshotMeta,
-        image: &SnapshotImage,
-        bytes: &[u8],
-    ) -> Result<(), ReplicaError> {
+    fn adopt(&mut self, image: &SnapshotImage, bytes: &[u8]) -> Result<(), ReplicaError> {
         let index = image.last.map_or(0, |id| id.index);
         self.replica.lock().restore(index, &image.state.0)?;
         if let Some(last) = image.last {
             self.checkpoints.adopt(last, bytes.to_vec());
         }
-        self.last = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        let meta = image.meta();
+        (self.last, self.membership) = (meta.last_log_id, meta.last_membership);
         Ok(())
     }
 
@@ -160,9 +155,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Builder { image, store: self.store.clone() }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: NamedImage) -> io::Result<()> {
+    async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: NamedImage) -> io::Result<()> {
         let image = decode(&snapshot.bytes).map_err(io::Error::other)?;
-        self.adopt(meta, &image, &snapshot.bytes).map_err(io::Error::other)?;
+        self.adopt(&image, &snapshot.bytes).map_err(io::Error::other)?;
         store_snapshot(&self.store, &snapshot.name, snapshot.bytes).await
     }
 
