@@ -642,6 +642,22 @@ async fn a_leader_that_cannot_commit_collects_a_bounded_backlog() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_partitioned_leader_appends_nothing_until_a_majority_answers_again() {
+    let cluster = Cluster::of(3, Compaction::default()).await;
+    cluster.elect(1).await;
+    cluster.partition(1);
+    let old = cluster.node(1);
+    let long_ago = Span::from_ms(2 * u64::try_from(TIMING.election_timeout.as_millis()).unwrap());
+    until("the leader has lost contact", || !old.is_fresh_leader(long_ago)).await;
+    let last = old.status().last_log;
+    assert_eq!(old.propose(b"lost".to_vec(), Duration::from_millis(100)).await, Err(ProposeError::Timeout));
+    assert_eq!(old.status().last_log, last);
+    cluster.heal();
+    cluster.write(1, "after").await;
+    assert_eq!(cluster.ledgers[&1].commands(), [b"after".to_vec()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn forming_the_mesh_twice_changes_nothing_and_elects_nobody() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     assert!((1..=3).all(|node| cluster.node(node).status().term == 0));
