@@ -7,9 +7,10 @@
 # commit means that the tree had other changes: such a row proves nothing.
 
 # It is committed, so that another checkout can go on. A commit of records alone changes nothing that was tested.
-# docs/testing.md has the sums of the ledger, and changes with it.
+# docs/testing.md has the sums of the ledger, and changes with it. docs/speed.md and docs/measurements.md have figures
+# that the parts print.
 readonly record=chaos-tests/gate.csv
-readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv" ":!docs/testing.md")
+readonly all_but_records=(. ":!$record" ":!chaos-tests/ledger.csv" ":!docs/"{testing,speed,measurements}.md)
 readonly side_by_side_max=2
 readonly logs=${CARGO_TARGET_DIR:-target}/gate
 
