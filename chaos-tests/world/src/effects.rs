@@ -92,7 +92,9 @@ fn run_task(world: &mut impl Surroundings, node: NodeId, task: Task) {
         Task::DatabasePeers(peers) => decided.database_peers = peers,
         Task::Jobs(orders) => decided.jobs = orders,
         Task::SendLastChanges(handovers) => decided.handovers = handovers,
-        Task::FindDeployment { .. } => decided.scans += 1,
+        Task::FindDeployment { jobs, .. } => {
+            (decided.scans, decided.scanned_jobs) = (decided.scans + 1, jobs)
+        }
         Task::Write(endpoints) => decided.written = endpoints,
         Task::Join => {
             decided.joined = true;

@@ -8,6 +8,7 @@ use stead_proto::features::database::Peer;
 use stead_proto::features::files::handover::Handover;
 use stead_proto::features::forwarding::Forwarding;
 use stead_proto::features::jobs::permits::Order;
+use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::memory::{Memories, Memory};
@@ -56,6 +57,8 @@ pub struct Decided {
     pub written: BTreeSet<Name>,
     /// How often it has asked for a scan of its release. No simulation answers by itself.
     pub scans: u64,
+    /// The jobs that the last of them was to look at.
+    pub scanned_jobs: Vec<JobTarget>,
 }
 
 /// The parts of one server that effects change directly.

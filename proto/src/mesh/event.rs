@@ -11,6 +11,7 @@ use crate::features::files::handover::Handover;
 use crate::features::firewall::bans::Bans;
 use crate::features::forwarding::Forwarding;
 use crate::features::jobs::permits;
+use crate::features::jobs::spec::JobTarget;
 use crate::features::notify::{Notification, Undelivered};
 use crate::features::pages::fetch::Fetch;
 use crate::flood::monitor::TrafficSeen;
@@ -289,9 +290,9 @@ pub enum Task {
     CheckAccess(AccessCheck),
     /// Fetch a page of the site. The result is [`Observation::Page`].
     FetchPage(Box<Fetch>),
-    /// Has somebody stopped a job of the endpoint, or has this server's release just changed from `had`, that of its last sync?
+    /// Has somebody stopped one of `jobs`, or has this server's release just changed from `had`, that of its last sync?
     /// The result is [`Observation::Deployed`].
-    FindDeployment { endpoint: Name, had: Option<Digest> },
+    FindDeployment { jobs: Vec<JobTarget>, had: Option<Digest> },
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ballot in the DNS record for `host`. The result is [`Event::Swapped`].

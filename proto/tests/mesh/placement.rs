@@ -77,6 +77,32 @@ fn a_fault_waits_for_a_scan_of_the_release_and_gets_a_minute_after_a_deployment(
     }
 }
 
+/// A new holder starts its jobs only once its database is writable. A fault before that is no deployment.
+#[test]
+fn a_job_that_has_not_run_yet_is_no_sign_of_a_deployment() {
+    let (mut world, holder) = patient(Patience::Ms(5_000));
+    add_release(&mut world);
+    let (cron, target): (Name, _) = ("cron".parse().unwrap(), JobTarget::Unit("cron.service".into()));
+    change_site(&mut world, |site| {
+        let job = Some(Job { endpoint: www(), target: target.clone() });
+        let service = Service { name: cron.clone(), job, restart: None, ..site.services[&web()].clone() };
+        site.services.insert(cron.clone(), service);
+    });
+    let stopped = ServiceSeen::Down("inactive".into());
+    for (scans, seen, expected) in [(1, stopped.clone(), vec![]), (2, ServiceSeen::Healthy, vec![target])] {
+        for seen in [seen, stopped.clone()] {
+            world.handle(holder, Event::Service { name: cron.clone(), seen: Some(seen) });
+            world.run_ms(1_000);
+        }
+        for is_healthy in [false, true] {
+            world.service(holder, is_healthy);
+            world.run_ms(1_000);
+        }
+        let decided = &world.node(holder).decided;
+        assert_eq!((decided.scans, &decided.scanned_jobs), (scans, &expected));
+    }
+}
+
 #[test]
 fn work_that_comes_again_and_again_adds_only_one_minute() {
     let (mut world, holder) = patient(Patience::Ms(5_000));

@@ -10,9 +10,10 @@ use stead_proto::command::{Command, Outcome};
 use stead_proto::dns::Dns;
 use stead_proto::features::access::AccessCheck;
 use stead_proto::features::fence::FenceOrder;
+use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::notify::{Notification, Undelivered};
 use stead_proto::features::pages::fetch::{Fetch, Fetched};
-use stead_proto::id::{Digest, Name, NodeId};
+use stead_proto::id::{Digest, NodeId};
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
@@ -82,7 +83,7 @@ impl Worker {
                 Task::Check(check) => self.run_check(check),
                 Task::CheckAccess(check) => self.check_access(check),
                 Task::FetchPage(fetch) => self.fetch_page(*fetch),
-                Task::FindDeployment { endpoint, had } => self.find_deployment(endpoint, had),
+                Task::FindDeployment { jobs, had } => self.find_deployment(jobs, had),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => {
                     self.links.certificate_claims.offer(node, *claim)
@@ -233,12 +234,11 @@ impl Worker {
         });
     }
 
-    fn find_deployment(&self, endpoint: Name, had: Option<Digest>) {
-        let state = self.states.borrow().clone();
+    fn find_deployment(&self, started: Vec<JobTarget>, had: Option<Digest>) {
         let (comparisons, events) = (self.links.comparisons.clone(), self.events.clone());
         tokio::spawn(async move {
-            let is_deployed = jobs::has_stopped_job(&state.site, &endpoint).await
-                || comparisons.is_just_deployed(had).await;
+            let is_deployed =
+                jobs::has_stopped_job(&started).await || comparisons.is_just_deployed(had).await;
             let _ = events.send(Observation::Deployed(is_deployed).into()).await;
         });
     }

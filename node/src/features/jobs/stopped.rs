@@ -2,16 +2,14 @@
 
 use futures_util::future::join_all;
 use stead_proto::features::jobs::spec::JobTarget;
-use stead_proto::id::Name;
-use stead_proto::site::Site;
 
 use crate::host::containers::Inspected;
 use crate::host::recent::Freshness;
 use crate::host::units::Unit;
 
 /// A job that has crashed does not count, nor one about which systemd or Docker does not answer.
-pub(crate) async fn has_stopped_job(site: &Site, endpoint: &Name) -> bool {
-    join_all(site.jobs_of(endpoint).map(|(_, job)| is_stopped(job))).await.contains(&true)
+pub(crate) async fn has_stopped_job(jobs: &[JobTarget]) -> bool {
+    join_all(jobs.iter().map(is_stopped)).await.contains(&true)
 }
 
 async fn is_stopped(job: &JobTarget) -> bool {

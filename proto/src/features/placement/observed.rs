@@ -3,7 +3,7 @@
 use super::WAIT_MAX;
 use crate::id::Name;
 use crate::time::{Instant, Span};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 /// Each return that fails has stopped the application in vain.
 const RETURNS_MAX: u8 = 2;
@@ -31,6 +31,8 @@ struct Held {
     first_work_ended: Option<Instant>,
     has_waited: bool,
     has_worked: bool,
+    /// The jobs that have run since this server took over.
+    started_jobs: BTreeSet<Name>,
     home_well_since: Option<Instant>,
     returns: u8,
 }
@@ -54,6 +56,17 @@ impl OwnPlacement {
         let held = self.held.get(endpoint);
         condition == Condition::Fails
             && held.is_some_and(|held| held.has_worked && held.failing_since.is_none())
+    }
+
+    pub(crate) fn take_running_job(&mut self, endpoint: &Name, job: &Name) {
+        if !self.has_run(endpoint, job) {
+            self.held.entry(endpoint.clone()).or_default().started_jobs.insert(job.clone());
+        }
+    }
+
+    /// Nobody can have stopped a job that has not run since this server took over.
+    pub(crate) fn has_run(&self, endpoint: &Name, job: &Name) -> bool {
+        self.held.get(endpoint).is_some_and(|held| held.started_jobs.contains(job))
     }
 
     pub(crate) fn await_scan(&mut self, now: Instant) {

@@ -23,14 +23,21 @@ impl Mesh {
         self.features.placement.retain(|name| held.contains(name));
         let mut has_ended = false;
         for (name, spec) in state.site.endpoints.iter().filter(|(name, _)| held.contains(name)) {
+            for (job, _) in state.site.jobs_of(name) {
+                if self.health.checked(job) == Some(&ServiceSeen::Healthy) {
+                    self.features.placement.take_running_job(name, job);
+                }
+            }
             let (condition, was_waiting) = (self.condition(name, spec, health), self.waits(name));
             if was_waiting
                 && state.has_release(self.me)
                 && self.features.placement.is_new_fault(name, condition)
             {
                 self.features.placement.await_scan(now);
-                let had = state.release_had_by(self.me);
-                out.push(Effect::Task(Task::FindDeployment { endpoint: name.clone(), had }));
+                let started =
+                    state.site.jobs_of(name).filter(|(job, _)| self.features.placement.has_run(name, job));
+                let jobs = started.map(|(_, target)| target.clone()).collect();
+                out.push(Effect::Task(Task::FindDeployment { jobs, had: state.release_had_by(self.me) }));
             }
             self.features.placement.follow(now, name, condition, state.patience(name).unwrap_or(Span::ZERO));
             if !self.waits(name) {
