@@ -30,7 +30,8 @@ pub(crate) struct Guide {
 pub(crate) const ROUNDCUBE: Guide = Guide {
     set_up: include_str!("../../sites/guides/roundcube.sh"),
     user: include_str!("../../sites/guides/roundcube_user.sh"),
-    has_copy: "grep -r 'Subject: protected' ~john/mail",
+    // A snapshot from the middle of the write has Dovecot's lock file, and the standby would wait two minutes for that.
+    has_copy: "grep -r 'Subject: protected' ~john/mail && test ! -e ~john/mail/Drafts.lock",
 };
 
 pub(crate) const TRAC: Guide = Guide {
