@@ -106,7 +106,8 @@ fn a_liar_harms_no_honest_server_and_leaves_a_mesh_that_works() {
 fn a_liar_may_get_the_lease_and_keep_a_third_voter_out() {
     stead_proto::sign::mock::switch_on();
     // In seed 233, the token server learns of the liar's lease first. In seed 252, only two have a vote at the end.
-    for (seed, isolated) in [(233, 1), (252, 0)] {
+    // In the last seed too, but Raft still counts the third.
+    for (seed, isolated) in [(233, 1), (252, 0), (1_284_519_964, 0)] {
         let outcome = play_with_liar(seed, LASTS / 2, StepLog::default()).outcome;
         assert_eq!((outcome.violation, outcome.isolated), (None, isolated), "seed {seed}");
     }

@@ -157,7 +157,7 @@ impl World {
         let (mut begun, gives_up) = (self.now, self.now + KEPT_OUT_NS);
         self.until("isolates_liar", |world| {
             // One of two voters cannot be isolated, and can keep a third one out. That takes `stead recover`.
-            if world.voters.len() < 3 {
+            if world.sets_of_voters().iter().any(|voters| voters.len() < 3) {
                 (world.liar, begun) = (None, world.now);
                 if world.now > gives_up {
                     world.checker.log_step(|| {

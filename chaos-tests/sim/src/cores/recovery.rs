@@ -122,9 +122,16 @@ impl World {
     fn is_lost_without(&self, hostile: NodeId) -> bool {
         let cut_off =
             |host: &Host| host.agent.as_ref().is_some_and(|agent| agent.decided.refused.contains(&hostile));
-        let others = self.voters.iter().filter(|voter| **voter != hostile);
-        let others: Vec<&Host> = others.filter_map(|voter| self.hosts.get(voter)).collect();
-        2 * others.len() <= self.voters.len() && others.into_iter().all(cut_off)
+        self.sets_of_voters().iter().any(|voters| {
+            let others = voters.iter().filter(|voter| **voter != hostile);
+            let others: Vec<&Host> = others.filter_map(|voter| self.hosts.get(voter)).collect();
+            2 * others.len() <= voters.len() && others.into_iter().all(cut_off)
+        })
+    }
+
+    /// Raft's voters and those of the state. They differ during a change, and the mesh then needs a majority of each.
+    pub(super) fn sets_of_voters(&self) -> [&BTreeSet<NodeId>; 2] {
+        [&self.voters, &self.state.config.voters]
     }
 
     /// These nodes must elect a leader, serve, commit commands and agree.
