@@ -1,7 +1,8 @@
 //! Samples outages and SYN rates for the [`History`](crate::history::History).
 //!
 //! An endpoint counts as served while a node that reports serving it is heard, and neither a service nor the main page fails
-//! there. A node that starts and finds nothing served counts the time in which it did not run, too.
+//! there. A node that starts and finds nothing served counts the time in which it did not run, too. Until it has heard a lease or a
+//! majority, it cannot tell, and records nothing.
 //!
 //! If the holder goes silent, the
 //! outage starts when it was last heard, however long detection takes. A recorded outage is therefore never
@@ -66,15 +67,7 @@ impl Mesh {
         match self.history_sampler.sampled {
             Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
             Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
-            Some(_) | None => {
-                let HistorySampler { is_start_judged, absent, .. } = self.history_sampler;
-                self.history_sampler = HistorySampler {
-                    recorded: Some(now),
-                    is_start_judged,
-                    absent,
-                    ..HistorySampler::default()
-                };
-            }
+            Some(_) | None => self.history_sampler.resume(now),
         }
         self.history_sampler.sampled = Some(now);
         self.history_sampler.served.retain(|name, _| self.state.plans.contains_key(name));
@@ -100,7 +93,10 @@ impl Mesh {
         let recorded = self.history_sampler.recorded.unwrap_or(now);
         if now.since(recorded) >= APPEND_EVERY {
             self.history_sampler.recorded = Some(now);
-            out.push(Effect::Task(Task::AppendHistory(Box::new(self.sample(now, now.since(recorded))))));
+            // An entry without downtime says that the site was served, and would overrule the other observers.
+            if self.history_sampler.is_start_judged {
+                out.push(Effect::Task(Task::AppendHistory(Box::new(self.sample(now, now.since(recorded))))));
+            }
         }
     }
 
@@ -191,6 +187,16 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
 }
 
 impl HistorySampler {
+    /// Begins again after a gap. Holders must be heard anew, but an endpoint without one stays down until then.
+    fn resume(&mut self, now: Instant) {
+        self.recorded = Some(now);
+        self.failing.clear();
+        self.served.retain(|_, served| served.by.is_none());
+        for served in self.served.values_mut() {
+            (served.until, served.recorded) = (now, now);
+        }
+    }
+
     /// Returns the outage time that a failure on the holder adds to what is counted already.
     fn sample_failure(&mut self, now: Instant, name: &Name, since: Option<Instant>) -> Span {
         let (Some(served), Some(since)) = (self.served.get_mut(name), since) else {

@@ -5,6 +5,7 @@ use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, Now, Uplink};
 use stead_proto::order::Act;
 use stead_proto::plan::Epoch;
+use stead_proto::time::Span;
 
 #[test]
 fn a_new_mesh_serves_its_endpoint_within_a_second() {
@@ -276,6 +277,47 @@ fn a_holder_that_restarts_and_cannot_join_does_not_end_the_outage_in_the_history
     assert_eq!(world.holders(), []);
     let missed = world.nodes[&observer].unserved_ms;
     assert!(missed >= 28_000, "{missed} ms");
+}
+
+/// A mesh whose servers are all off, with empty histories.
+fn all_off() -> World {
+    let (mut world, _) = settled(3);
+    for id in (1..=3).map(NodeId) {
+        world.crash(id);
+        let node = world.node(id);
+        (node.records, node.seen_ms, node.unserved_ms) = (None, 0, 0);
+    }
+    world.run_ms(5_000);
+    world
+}
+
+#[test]
+fn a_node_that_starts_alone_does_not_record_that_the_site_is_served() {
+    let (mut world, first) = (all_off(), NodeId(1));
+    world.boot(first);
+    world.run_ms(30_000);
+    let node = world.node(first);
+    assert!(node.seen_ms <= node.unserved_ms, "down for {} ms of {}", node.unserved_ms, node.seen_ms);
+    world.boot(NodeId(2));
+    world.until_served(None, 15_000);
+    let missed = world.node(first).unserved_ms;
+    assert!(missed >= 30_000, "{missed} ms");
+}
+
+#[test]
+fn a_node_that_stood_still_goes_on_counting_an_outage() {
+    let mut world = all_off();
+    world.uplink = Uplink::Unusable("no right to".into());
+    for id in (1..=3).map(NodeId) {
+        world.boot(id);
+    }
+    world.run_ms(10_000);
+    world.now = world.now.after(Span::from_ms(5_000));
+    world.run_ms(30_000);
+    assert_eq!(world.holders(), []);
+    for (id, node) in &world.nodes {
+        assert!(node.unserved_ms >= 38_000, "{id}: {} ms", node.unserved_ms);
+    }
 }
 
 #[test]

@@ -48,6 +48,8 @@ pub struct Node {
     /// When the kernel's gate closes.
     pub gate: Instant,
     pub seed: Option<Seed>,
+    /// Total time that its history covers.
+    pub seen_ms: u64,
     /// Total outage time in its history.
     pub unserved_ms: u64,
     /// Total time of peer silence in its history.

@@ -155,6 +155,7 @@ impl Surroundings for World {
         let unserved: u32 = sample.unserved_ms.iter().map(|(_, ms)| ms).sum();
         let silent: u32 = sample.nodes.iter().map(|(_, seen)| seen.silent_ms).sum();
         let node = self.node(node);
+        node.seen_ms += u64::from(sample.span_ms);
         node.unserved_ms += u64::from(unserved);
         node.silent_ms += u64::from(silent);
     }

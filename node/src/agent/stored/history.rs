@@ -49,10 +49,14 @@ impl HistoryFile {
 
     pub(crate) fn add(&self, sample: &HistorySample) {
         let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let now_unix_ms = clock::unix_ms();
         if !sample.down_before_start.is_empty() {
             history.add_outage(self.absent_unix_ms.clone(), &sample.down_before_start);
+            // This first sample has all downtime since the start, but covers only its own span.
+            let waited_unix_ms = self.absent_unix_ms.end..now_unix_ms.saturating_sub(sample.span_ms.into());
+            history.add_outage(waited_unix_ms, &[]);
         }
-        history.add(clock::unix_ms(), sample);
+        history.add(now_unix_ms, sample);
     }
 
     pub(crate) fn since(&self, since_unix_ms: u64) -> Series {
@@ -96,7 +100,7 @@ fn read(file: &PathBuf) -> io::Result<Option<History>> {
 mod tests {
     use super::*;
     use stead_proto::history::NodeSeen;
-    use stead_proto::id::NodeId;
+    use stead_proto::id::{Name, NodeId};
 
     fn sample() -> HistorySample {
         let seen = NodeSeen { out: 4_000, inbound: 7, silent_ms: 0 };
@@ -114,6 +118,21 @@ mod tests {
         let since = clock::unix_ms() - 60_000;
         assert_eq!(after.since(since), before.since(since));
         assert_eq!(after.since(since).stretches[0].nodes[&NodeId(3)].out, 4_000);
+    }
+
+    #[test]
+    fn an_outage_is_covered_from_the_last_run_to_the_first_sample() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut history_file = HistoryFile::open(directory.path().join("history"));
+        let started = clock::unix_ms() - 60_000;
+        history_file.absent_unix_ms = started - 30_000..started;
+        let www: Name = "www".parse().unwrap();
+        let (unserved_ms, down_before_start) = (vec![(www.clone(), 60_000)], vec![www.clone()]);
+        history_file.add(&HistorySample { unserved_ms, down_before_start, ..sample() });
+        let buckets = history_file.since(started - 30_000).stretches;
+        let down_ms: u32 = buckets.iter().filter_map(|bucket| bucket.unserved_ms.get(&www)).sum();
+        let seen_ms: u32 = buckets.iter().map(|bucket| bucket.seen_ms).sum();
+        assert!(down_ms == 90_000 && seen_ms >= down_ms, "down for {down_ms} ms of {seen_ms}");
     }
 
     #[test]
