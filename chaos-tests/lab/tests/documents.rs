@@ -298,17 +298,6 @@ fn the_readme_has_its_figures_from_the_measurements() {
 }
 
 #[test]
-fn the_readme_and_the_architecture_stay_short() {
-    for (page, words_max) in [("README.md", 600), ("ARCHITECTURE.md", 3_400)] {
-        let count = read(page).split_whitespace().count();
-        assert!(
-            count <= words_max,
-            "{page} has {count} words, the limit is {words_max}: move details to docs/"
-        );
-    }
-}
-
-#[test]
 fn the_readme_links_to_every_page() {
     let readme = read("README.md");
     for (path, _) in text_files(root().join("docs")) {

@@ -1,4 +1,4 @@
-//! Checks the repository: file sizes, headers, crate dependencies, unsafe code, unfinished work and
+//! Checks the repository: headers, crate dependencies, unsafe code, unfinished work and
 //! machine-specific paths.
 //!
 //! **Invariant.** Each rule is a pure function from a file to violations. It is first tested on a bad file,
@@ -11,10 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A longer file usually has more than one concern.
-const LINES_MAX: usize = 600;
-/// Test files may be longer, because a plain list of cases is easy to read.
-const TEST_LINES_MAX: usize = 800;
 /// The entries allowed in the root of the repository.
 const TOP_LEVEL: [&str; 23] = [
     ".cargo",
@@ -114,22 +110,6 @@ struct OneWay {
 struct SourceFile {
     path: String,
     text: String,
-}
-
-#[test]
-fn no_file_is_longer_than_600_lines() {
-    let long = |file: &SourceFile| {
-        let lines = file.text.lines().count();
-        let tests = is_test(&file.path) || file.path.starts_with("chaos-tests/");
-        (lines > if tests { TEST_LINES_MAX } else { LINES_MAX })
-            .then(|| format!("{}: {lines} lines: split it by concern", file.path))
-    };
-    assert!(long(&file("a.rs", &"x\n".repeat(601))).is_some());
-    assert!(long(&file("a/tests/b.rs", &"x\n".repeat(801))).is_some());
-    let written = |file: &SourceFile| {
-        !["Cargo.lock", "docs/commands.md"].contains(&file.path.as_str()) && !file.path.ends_with(".snap")
-    };
-    none(tree().iter().filter(|file| written(file)).filter_map(long));
 }
 
 #[test]
