@@ -1,8 +1,8 @@
 //! Samples outages and SYN rates for the [`History`](crate::history::History).
 //!
 //! An endpoint counts as served while a node that reports serving it is heard, and neither a service nor the main page fails
-//! there. A node that starts and finds nothing served counts the time in which it did not run, too. Until it has heard a lease or a
-//! majority, it cannot tell, and records nothing.
+//! there. A node that starts and finds nothing served counts the time in which it did not run, too. After a start or a stall, it records
+//! nothing until it knows of each endpoint whether that is served.
 //!
 //! If the holder goes silent, the
 //! outage starts when it was last heard, however long detection takes. A recorded outage is therefore never
@@ -33,6 +33,15 @@ const APPEND_EVERY: Span = Span::from_ms(1_000);
 const ABSENT_AFTER: Span = Span::from_ms(3_000);
 /// The longest normal silence of a holder. A learner hears only its reports, twice a second.
 const HEARD_EVERY: Span = Span::from_ms(700);
+/// After a start or a stall, an endpoint that is promised, but whose holder is not heard for so long, counts as down.
+const PROMISED_AT_MOST: Span = Span::from_ms(3_000);
+
+/// A start or a stall, after which it is not yet known of each endpoint whether it is served.
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    ended: Instant,
+    is_start: bool,
+}
 
 /// The last known holder of an endpoint, and until when it served.
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +63,7 @@ pub(super) struct HistorySampler {
     failing: BTreeSet<Name>,
     /// The most SYNs in a second that each node sent and received.
     rates: BTreeMap<NodeId, (u32, u32)>,
-    /// Whether it is known if the site was down when this node started.
-    is_start_judged: bool,
+    gap: Option<Gap>,
     down_before_start: Vec<Name>,
     /// For how long this node did not run before its start.
     pub(super) absent: Span,
@@ -67,12 +75,13 @@ impl Mesh {
         match self.history_sampler.sampled {
             Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
             Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
-            Some(_) | None => self.history_sampler.resume(now),
+            Some(_) => self.history_sampler.resume(now, Gap { ended: now, is_start: false }),
+            None => self.history_sampler.resume(now, Gap { ended: self.started, is_start: true }),
         }
         self.history_sampler.sampled = Some(now);
         self.history_sampler.served.retain(|name, _| self.state.plans.contains_key(name));
-        if !self.history_sampler.is_start_judged {
-            self.judge_start(now);
+        if let Some(gap) = self.history_sampler.gap {
+            self.judge_after(gap, now);
         }
         let mut longest = Span::ZERO;
         for name in self.state.plans.keys() {
@@ -94,29 +103,42 @@ impl Mesh {
         if now.since(recorded) >= APPEND_EVERY {
             self.history_sampler.recorded = Some(now);
             // An entry without downtime says that the site was served, and would overrule the other observers.
-            if self.history_sampler.is_start_judged {
+            if self.history_sampler.gap.is_none() {
                 out.push(Effect::Task(Task::AppendHistory(Box::new(self.sample(now, now.since(recorded))))));
             }
         }
     }
 
-    /// If the first majority that this node hears has no lease and no promise, nothing was served while it did not run.
-    fn judge_start(&mut self, now: Instant) {
-        let reports = self.peer_table.fresh_reports(now);
-        let mut leases = reports.clone().flat_map(|report| &report.leases);
-        let is_served = leases.any(|lease| lease.holding.is_some() || lease.promised.is_some());
+    /// Finds the endpoints that have had no holder since the gap. If the first majority that this node hears after its start has no
+    /// promise for one, that was not served while this node did not run either.
+    fn judge_after(&mut self, gap: Gap, now: Instant) {
+        let reports = Vec::from_iter(self.peer_table.fresh_reports(now));
         let config = &self.state.config;
-        let has_heard_enough =
-            reports.filter(|report| config.voters.contains(&report.from)).count() >= config.majority();
-        let sampler = &mut self.history_sampler;
-        sampler.is_start_judged = is_served || has_heard_enough;
-        if has_heard_enough && !is_served {
-            sampler.down_before_start = self.state.plans.keys().cloned().collect();
-            let vacant = Served { by: None, until: self.started, recorded: self.started };
-            sampler.served = self.state.plans.keys().map(|name| (name.clone(), vacant)).collect();
-            if !sampler.served.is_empty() {
-                self.features.downtime.add_absence(now, sampler.absent);
+        let voters_heard = reports.iter().filter(|report| config.voters.contains(&report.from)).count();
+        let has_heard_majority = voters_heard >= config.majority();
+        let mut is_known = has_heard_majority || !self.state.plans.is_empty();
+        for name in self.state.plans.keys() {
+            if self.history_sampler.served.contains_key(name) || self.seen_holder(now, name).is_some() {
+                continue;
             }
+            let is_promised =
+                reports.iter().filter_map(|report| report.lease(name)).any(|it| it.promised.is_some());
+            let may_have_holder = is_promised && now.since(gap.ended) < PROMISED_AT_MOST;
+            if !has_heard_majority || may_have_holder {
+                is_known = false;
+                continue;
+            }
+            let sampler = &mut self.history_sampler;
+            sampler.served.insert(name.clone(), Served { by: None, until: gap.ended, recorded: gap.ended });
+            if gap.is_start && !is_promised {
+                if sampler.down_before_start.is_empty() {
+                    self.features.downtime.add_absence(now, sampler.absent);
+                }
+                sampler.down_before_start.push(name.clone());
+            }
+        }
+        if is_known {
+            self.history_sampler.gap = None;
         }
     }
 
@@ -188,7 +210,9 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
 
 impl HistorySampler {
     /// Begins again after a gap. Holders must be heard anew, but an endpoint without one stays down until then.
-    fn resume(&mut self, now: Instant) {
+    fn resume(&mut self, now: Instant, gap: Gap) {
+        // A start that is not judged yet stays the gap.
+        self.gap.get_or_insert(gap);
         self.recorded = Some(now);
         self.failing.clear();
         self.served.retain(|_, served| served.by.is_none());

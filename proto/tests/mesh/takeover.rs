@@ -320,6 +320,49 @@ fn a_node_that_stood_still_goes_on_counting_an_outage() {
     }
 }
 
+/// A mesh in which only the returned node can hold the endpoint, and does.
+fn with_one_possible_holder() -> (World, NodeId) {
+    let (mut world, holder) = settled(3);
+    world.uplink = Uplink::Unusable("no right to".into());
+    for id in (1..=3).map(NodeId).filter(|id| *id != holder) {
+        world.crash(id);
+        world.boot(id);
+        world.run_ms(10_000);
+    }
+    assert_eq!(world.holders(), [holder]);
+    (world, holder)
+}
+
+/// Runs the world, and checks that the node does not record this time as served.
+fn assert_records_outage(world: &mut World, id: NodeId) {
+    let node = world.node(id);
+    node.seen_ms = 0;
+    node.unserved_ms = 0;
+    world.run_ms(30_000);
+    assert_eq!(world.holders(), []);
+    let node = world.node(id);
+    assert!(node.seen_ms <= node.unserved_ms + 1_000, "down for {} ms of {}", node.unserved_ms, node.seen_ms);
+}
+
+#[test]
+fn a_holder_that_stood_still_and_has_lost_its_lease_does_not_record_that_the_site_is_served() {
+    let (mut world, holder) = with_one_possible_holder();
+    world.net.deaf.insert(holder);
+    world.now = world.now.after(Span::from_ms(5_000));
+    assert_records_outage(&mut world, holder);
+}
+
+#[test]
+fn a_node_that_starts_does_not_take_a_promise_for_a_holder() {
+    let (mut world, holder) = with_one_possible_holder();
+    let late = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
+    world.net.deaf.insert(holder);
+    world.run_ms(5_000);
+    world.crash(late);
+    world.boot(late);
+    assert_records_outage(&mut world, late);
+}
+
 #[test]
 fn an_ordered_move_records_only_a_brief_outage() {
     let (mut world, holder) = settled(3);
