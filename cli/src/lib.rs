@@ -60,6 +60,7 @@ pub fn main() -> ExitCode {
 #[must_use]
 pub fn run(arguments: Vec<OsString>) -> Exit {
     let wants_json = arguments.iter().any(|argument| argument == "--json");
+    let has_controls = arguments.iter().any(|argument| argument.to_string_lossy().contains(char::is_control));
     let mut command = args::help::command();
     let parsed = command.try_get_matches_from_mut(arguments);
     let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
@@ -68,6 +69,11 @@ pub fn run(arguments: Vec<OsString>) -> Exit {
             let usage = Failure::Usage(error.to_string());
             Output::json().failure(&usage);
             return usage.exit();
+        }
+        // The message repeats the wrong argument.
+        Err(error) if error.use_stderr() && has_controls => {
+            output::note(&error.to_string());
+            return Exit::Input;
         }
         Err(error) => {
             // A closed output is not an error.

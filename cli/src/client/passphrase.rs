@@ -45,7 +45,7 @@ pub(crate) fn new(for_what: &str) -> Result<Option<Passphrase>, String> {
 }
 
 fn from_file(file: &Path) -> Result<Passphrase, String> {
-    let text = std::fs::read_to_string(file).map(Zeroizing::new);
+    let text = stead_node::base::small_file::read_to_string(file).map(Zeroizing::new);
     let text = text.map_err(|error| format!("cannot read {} (from ${FILE}): {error}", file.display()))?;
     let first = text.lines().next().filter(|line| !line.is_empty());
     let first =

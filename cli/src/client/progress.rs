@@ -39,6 +39,7 @@ pub(crate) async fn during_steps<T>(what: impl Fn() -> String, work: impl Future
             done = &mut work => return done,
             _ = ticks.tick() => {
                 let what = what() + &REMARK.lock().unwrap_or_else(PoisonError::into_inner);
+                let what = crate::words::terminal_safe(&what);
                 let seconds = begun.elapsed().as_secs();
                 if is_terminal {
                     line.show(&what, seconds);

@@ -1,10 +1,10 @@
 //! Reads text files, reporting I/O errors like syntax errors, and replaces files atomically.
 
 use crate::document::Problem;
-use std::fs::{self};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use stead_node::base::replace::{self, Replacement};
+use stead_node::base::small_file;
 
 /// Reads a file in UTF-8 or UTF-16, with or without a byte-order mark.
 ///
@@ -13,7 +13,7 @@ use stead_node::base::replace::{self, Replacement};
 pub(crate) fn read_text(path: &Path) -> Result<String, Vec<Problem>> {
     let problem =
         |line, text| vec![Problem { file: path.display().to_string(), line, key: String::new(), text }];
-    let bytes = fs::read(path).map_err(|error| {
+    let bytes = small_file::read(path).map_err(|error| {
         let kind = error.kind();
         let text = if kind == ErrorKind::NotFound {
             "no such file; check the path".to_string()

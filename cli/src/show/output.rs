@@ -7,6 +7,9 @@ use clap::ValueEnum;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// All that [`Paint`] writes.
+const COLOURS: [&str; 4] = ["\x1b[0m", "\x1b[31m", "\x1b[32m", "\x1b[33m"];
+
 /// When to colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
@@ -66,9 +69,14 @@ impl Output {
         render: impl Fn(&D) -> String,
     ) -> Result<(), Failure> {
         if self.json {
-            return text(&format!("{:#}\n", document.to_json()));
+            return json(&format!("{:#}", document.to_json()));
         }
-        text(&printable(&render(document), self.paint))
+        let mut rendered = render(document);
+        // The colours of an input could not be told from stead's own, so neither are shown.
+        if self.paint == Paint::Colour && document.to_json().to_string().contains("\\u001b") {
+            rendered = without_colours(&rendered);
+        }
+        text(&printable(&rendered, self.paint))
     }
 
     /// Prints the result of a command, and returns its exit code.
@@ -79,7 +87,7 @@ impl Output {
 
     /// Prints a document as one line of JSON.
     pub(crate) fn line<D: Document>(document: &D) -> Result<(), Failure> {
-        text(&format!("{}\n", document.to_json()))
+        json(&document.to_json().to_string())
     }
 
     pub(crate) const fn is_json(&self) -> bool {
@@ -103,7 +111,7 @@ impl Output {
                 exit_code: failure.exit().code(),
                 problems: failure.problems().iter().map(problem).collect(),
             };
-            text(&format!("{:#}\n", failed.to_json()))
+            json(&format!("{:#}", failed.to_json()))
         } else {
             let prefix = if failure.problems().is_empty() { "stead: " } else { "" };
             note(&format!("{prefix}{failure}"));
@@ -122,6 +130,23 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(Failure::Closed),
         Err(error) => Err(Failure::Failed(format!("cannot write the output: {error}"))),
     }
+}
+
+fn json(encoded: &str) -> Result<(), Failure> {
+    text(&format!("{}\n", with_all_controls_escaped(encoded)))
+}
+
+/// JSON allows DEL and the controls from U+0080 unescaped, and terminals obey some of those. They can stand only within a string.
+fn with_all_controls_escaped(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character.is_control() && character != '\n' {
+            escaped.push_str(&format!("\\u{:04x}", u32::from(character)));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// Reports progress on standard error, unless [`HeldNotes`] keeps it back.
@@ -170,23 +195,27 @@ fn held_notes() -> MutexGuard<'static, Option<Vec<String>>> {
 fn print_note(text: &str) {
     crate::progress::erase();
     // A closed standard error is not an error.
-    let _ = writeln!(io::stderr().lock(), "{}", printable(text, Paint::Colour));
+    let _ = writeln!(io::stderr().lock(), "{}", printable(text, Paint::Plain));
 }
 
 /// Replaces control characters, except line ends, tabs and colours. A hostile server chooses parts of the
 /// text, and must not move the cursor or write to the clipboard.
 pub(crate) fn printable(text: &str, paint: Paint) -> String {
-    let is_colour = |rest: &str| {
-        let code = rest.strip_prefix("\x1b[").and_then(|rest| rest.split_once('m'));
-        let is_known = |part| matches!(part, "0" | "31" | "32" | "33");
-        matches!(paint, Paint::Colour) && code.is_some_and(|(code, _)| code.split(';').all(is_known))
-    };
+    let is_colour =
+        |rest: &str| paint == Paint::Colour && COLOURS.iter().any(|colour| rest.starts_with(colour));
     let is_allowed =
         |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n") || is_colour(rest);
     let safe = |(at, c): (usize, char)| {
         if c.is_control() && !is_allowed(text.split_at(at).1) { '\u{fffd}' } else { c }
     };
     text.char_indices().map(safe).collect()
+}
+
+fn without_colours(text: &str) -> String {
+    COLOURS
+        .iter()
+        .fold(text.into(), |text: String, colour| text.replace(colour, ""))
+        .replace('\x1b', "\u{fffd}")
 }
 
 #[cfg(test)]
@@ -201,5 +230,18 @@ mod tests {
         let own = "\x1b[31mdown\x1b[0m\té\r\n";
         assert_eq!(printable(own, Paint::Colour), own);
         assert!(!printable(own, Paint::Plain).contains('\x1b'));
+    }
+
+    #[test]
+    fn a_colour_of_an_input_does_not_survive_by_nesting() {
+        assert!(!without_colours("\x1b[\x1b[32m31mRED\x1b[\x1b[33m0m").contains('\x1b'));
+    }
+
+    #[test]
+    fn json_has_no_raw_control_character_and_keeps_its_value() {
+        let value = serde_json::json!({ "key": "a\u{9b}2J\x7f\x1b\né" });
+        let escaped = with_all_controls_escaped(&value.to_string());
+        assert!(!escaped.contains(char::is_control));
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&escaped).unwrap(), value);
     }
 }

@@ -20,6 +20,7 @@ pub mod replace;
 pub(crate) mod seccomp;
 pub(crate) mod secret_file;
 pub mod seed;
+pub mod small_file;
 #[cfg(target_os = "linux")]
 pub mod sys;
 #[cfg(target_os = "linux")]

@@ -1,13 +1,11 @@
 //! Reads a token or password that an operator has put into a file. Each use reads it again, so it can be replaced at any time.
 
-use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 
 use zeroize::Zeroizing;
 
 use super::disk::explain;
-
-const BYTES_MAX: u64 = 64 << 10;
+use super::small_file;
 
 /// Each text names the file, and never its content.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +29,7 @@ impl Error {
 
 /// The text without a byte order mark. The error names the file and the remedy, and never its content.
 pub(crate) fn read(path: &str) -> Result<Zeroizing<String>, Error> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)).map_err(|error| {
+    let bytes = small_file::read(path).map(Zeroizing::new).map_err(|error| {
         if error.kind() == ErrorKind::NotFound {
             Error::Missing(path.into())
         } else {

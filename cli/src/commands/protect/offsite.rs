@@ -62,7 +62,7 @@ pub(super) fn write_password(site: &Path) -> Result<(), Failure> {
 /// Empty without a place. The password goes only to a terminal, and so into no log.
 pub(super) fn lines_to_keep(path: &Path, site: &Site) -> String {
     let Some(offsite) = &site.offsite else { return String::new() };
-    let password = std::fs::read_to_string(path.with_file_name(OFFSITE_PASSWORD))
+    let password = stead_node::base::small_file::read_to_string(path.with_file_name(OFFSITE_PASSWORD))
         .ok()
         .filter(|_| std::io::stdout().is_terminal());
     let password = password.map_or(format!("<the line in {OFFSITE_PASSWORD}>"), |text| text.trim().into());
@@ -81,7 +81,8 @@ pub(super) fn lines_to_keep(path: &Path, site: &Site) -> String {
 /// Also that its key is there.
 fn checked(place: &str, site: &Path) -> Result<String, Failure> {
     let (place, path) = (place.trim().trim_end_matches('/'), site.with_file_name(OFFSITE_KEY));
-    let (key, shown) = (std::fs::read_to_string(&path).unwrap_or_default(), path.display());
+    let (key, shown) =
+        (stead_node::base::small_file::read_to_string(&path).unwrap_or_default(), path.display());
     let problem = if !is_location(place) || place.starts_with('/') {
         format!("write the place for the backup as {FORMS}")
     } else if place.starts_with("s3:") && key_variables(&key).len() < 2 {

@@ -64,7 +64,7 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     }
     let submitter = session.submitter()?;
     let recovery_node = recovery.heir;
-    crate::output::note(&output::render(&shown, session.output.paint));
+    crate::output::note(&output::render(&shown, crate::render::Paint::Plain));
     confirm(
         &format!("The mesh will continue with the data of {}, without the lost servers.", shown.heir),
         yes,

@@ -19,7 +19,7 @@ pub(super) async fn point(chosen: &Chosen, addresses: &[IpAddr], token: Option<&
     let path = directory.path().join("token");
     for (settings, name) in chosen.site.endpoints.values().flat_map(|spec| spec.domains()) {
         let text = match token {
-            Some(file) => std::fs::read_to_string(file)
+            Some(file) => stead_node::base::small_file::read_to_string(file)
                 .map_err(|error| format!("cannot read {}: {error}", file.display()))?,
             None => {
                 chosen.set.tokens.get(&settings.token_file).cloned().ok_or("the backup has no DNS token")?

@@ -38,7 +38,10 @@ pub(crate) async fn agrees(question: String) -> bool {
     let answer = tokio::task::spawn_blocking(move || {
         let mut line = String::new();
         let asked = std::io::stderr()
-            .write_all(format!("{question} [y/N] ").as_bytes())
+            .write_all(
+                format!("{} [y/N] ", crate::output::printable(&question, crate::render::Paint::Plain))
+                    .as_bytes(),
+            )
             .and_then(|()| std::io::stdin().read_line(&mut line));
         asked.map(|_| line)
     });

@@ -33,7 +33,8 @@ impl Checkout {
         let checkout = Self(path);
         let url =
             base.join(url).canonicalize().map_or_else(|_| url.into(), |local| local.display().to_string());
-        let _ = writeln!(std::io::stderr(), "stead: fetching {revision} of {url}");
+        let fetching = crate::words::terminal_safe(&format!("stead: fetching {revision} of {url}"));
+        let _ = writeln!(std::io::stderr(), "{fetching}");
         checkout.git(&["init", "--quiet"])?;
         checkout.git(&["fetch", "--quiet", "--depth", "1", "--", &url, revision])?;
         checkout.git(&["-c", "core.autocrlf=false", "checkout", "--quiet", "FETCH_HEAD"])?;

@@ -168,7 +168,7 @@ async fn accept_files(
         return Err(Failure::Failed(format!("the files of {node} match its baseline. Nothing was changed.")));
     }
     let shown = Vec::from_iter(changes.iter().map(|change| view::file_change(state, id, change)));
-    note(&super::text::file_changes(&shown, session.output.paint));
+    note(&super::text::file_changes(&shown, crate::render::Paint::Plain));
     confirm(&format!("These changes will count as yours, and become the baseline of {node}."), *yes).await?;
     let mut text = format!("the baseline of {node} now has these changes");
     if changes.iter().any(|change| change.grants_access) && !state.quarantines.contains_key(&id) {

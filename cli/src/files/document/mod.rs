@@ -15,6 +15,7 @@ mod value;
 pub use units::{ms_text, parse_ms};
 pub use value::Value;
 
+use crate::words::terminal_safe;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,11 +38,11 @@ pub struct Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: ", self.file, self.line)?;
+        write!(f, "{}:{}: ", terminal_safe(&self.file), self.line)?;
         if !self.key.is_empty() {
-            write!(f, "{}: ", self.key)?;
+            write!(f, "{}: ", terminal_safe(&self.key))?;
         }
-        f.write_str(&self.text)
+        f.write_str(&terminal_safe(&self.text))
     }
 }
 

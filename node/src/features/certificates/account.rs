@@ -4,8 +4,6 @@
 //! certificate from the account that ordered it, although that server never sent its key. This grants nothing new: the
 //! token alone is enough to order and revoke. A new token means new accounts, which an isolated server cannot use.
 
-use std::fs;
-
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use p256::elliptic_curve::sec1::ToSec1Point as _;
 use ring::hmac;
@@ -72,7 +70,8 @@ impl Account {
 
 /// The secret of a node's account.
 pub(super) fn derive_secret(token_file: &str, cluster: ClusterId, node: NodeId) -> Result<hmac::Tag, Error> {
-    let mut token = Zeroizing::new(fs::read(token_file).map_err(Error::file(token_file))?);
+    let mut token =
+        Zeroizing::new(crate::base::small_file::read(token_file).map_err(Error::file(token_file))?);
     // Copies of the file may differ in line endings and byte order mark.
     token.retain(u8::is_ascii_graphic);
     let purpose = format!("stead acme account v1 {cluster} {}", node.0);
@@ -91,7 +90,7 @@ mod tests {
     fn every_release_derives_the_same_account_from_token_and_node() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let thumbprint = |token: &str, node| {
-            fs::write(&file, token).unwrap();
+            std::fs::write(&file, token).unwrap();
             Account::of(
                 derive_secret(file.path().to_str().unwrap(), ClusterId([7; 32]), NodeId(node))
                     .unwrap()

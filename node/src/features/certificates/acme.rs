@@ -5,8 +5,8 @@
 //! **Invariant.** Every request has a deadline and a size limit. Nothing is repeated here, except a request
 //! whose nonce was rejected.
 
+use std::io;
 use std::time::Duration;
-use std::{fs, io};
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde_json::{Value, json};
@@ -167,7 +167,7 @@ impl Ca {
 }
 
 fn roots(path: &str) -> io::Result<RootCerts> {
-    let pem = fs::read(path)?;
+    let pem = crate::base::small_file::read(path)?;
     let roots = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok);
     let roots: Vec<_> = roots.map(|der| Certificate::from_der(&der).to_owned()).collect();
     if roots.is_empty() {

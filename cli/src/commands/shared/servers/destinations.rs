@@ -24,7 +24,7 @@ pub(crate) fn file(context_file: &Path) -> PathBuf {
 pub(crate) fn load(context_file: &Path) -> Result<BTreeMap<String, String>, String> {
     let path = file(context_file);
     let unusable = |why: String| format!("cannot read {}: {}", path.display(), why.trim_end());
-    let text = match std::fs::read_to_string(&path) {
+    let text = match stead_node::base::small_file::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         Err(error) => return Err(unusable(error.to_string())),

@@ -121,7 +121,7 @@ pub(crate) fn read_local(path: &str, site_file: Option<&Path>) -> Result<LocalFi
             site_file.display()
         ));
     }
-    let bytes = std::fs::read(&local);
+    let bytes = stead_node::base::small_file::read(&local);
     let bytes = bytes.map_err(|error| format!("Cannot read {}: {error}. {BY_HAND}", local.display()))?;
     let hash = hex(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
     Ok(LocalFile { path: local, bytes: bytes.into(), hash })
