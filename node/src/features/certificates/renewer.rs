@@ -265,8 +265,16 @@ impl<'a> Renewer<'a> {
     }
 
     fn follow_certbot(&mut self) {
-        let Some(better) = self.certbot.better_pair(&self.job.spec, self.clock.now_s()) else { return };
-        if self.installed.as_ref().is_some_and(|installed| installed.leaf == better.leaf) {
+        let (spec, now_s) = (&self.job.spec, self.clock.now_s());
+        let installed = self.installed.as_ref().map(|pair| &pair.leaf);
+        let mut better = self.certbot.better_pair(spec, now_s);
+        // The first order shows whether stead can order at all, so certbot's certificate does not take its place before it has failed.
+        let has_failed = self.contact.failures > 0 || self.journal.backoff.failures > 0;
+        if better.is_none() && (self.suitable().is_some() || has_failed) {
+            better = self.certbot.longer_pair(spec, installed, now_s);
+        }
+        let Some(better) = better else { return };
+        if installed == Some(&better.leaf) {
             return;
         }
         match self.directory.install(better) {

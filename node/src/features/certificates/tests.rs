@@ -151,6 +151,44 @@ fn a_new_name_of_certbot_is_served_and_reported_until_certbot_fails_to_renew_it(
     assert_eq!(server.sent("/finalize", "csr").len(), 2);
 }
 
+/// A server whose certbot has a certificate of these days, and that chain.
+fn beside_certbot(live: &tempfile::TempDir, from_day: u64, until_day: u64) -> (Server, String) {
+    let key = x509::new_key().unwrap();
+    let request = x509::request(&key, &[HOST.into()].into()).unwrap();
+    let chain =
+        x509::tests::issue(&request, HOST, 9, Period { from_s: day(from_day), until_s: day(until_day) });
+    std::os::unix::fs::symlink("fullchain1.pem", live.path().join("fullchain.pem")).unwrap();
+    fs::write(live.path().join("fullchain1.pem"), &chain).unwrap();
+    fs::write(live.path().join("privkey.pem"), key).unwrap();
+    (Server::new(|spec| spec.certbot = Some(live.path().display().to_string())), chain)
+}
+
+#[test]
+fn a_certificate_that_stead_cannot_renew_does_not_hide_the_one_that_certbot_has_renewed() {
+    let live = tempfile::tempdir().unwrap();
+    let (mut server, of_certbot) = beside_certbot(&live, 50, 140);
+    assert_eq!(server.start_on(0).expires_unix_s, Some(day(90)));
+
+    server.ca().refusal = Some(("/new-order", 403, "unauthorized"));
+    assert_eq!(server.start_on(89).expires_unix_s, Some(day(140)));
+    assert_eq!(server.read("fullchain.pem"), of_certbot);
+
+    assert_eq!(
+        server.start_on(130).expires_unix_s,
+        Some(day(220)),
+        "certbot has stopped, and stead works again"
+    );
+}
+
+#[test]
+fn if_the_first_order_fails_the_certificate_of_certbot_is_served_even_in_its_last_week() {
+    let live = tempfile::tempdir().unwrap();
+    let (mut server, of_certbot) = beside_certbot(&live, 0, 90);
+    server.ca().refusal = Some(("/new-order", 403, "unauthorized"));
+    server.start_on(87);
+    assert_eq!(server.read("fullchain.pem"), of_certbot);
+}
+
 #[test]
 fn the_group_may_read_the_key() {
     let mut server = Server::new(|spec| spec.group = Some(rustix::process::getegid().as_raw().to_string()));
