@@ -13,6 +13,7 @@ mod own;
 mod peers;
 mod pruned;
 pub mod rehearsal;
+mod room;
 mod scan;
 mod scans;
 mod store;

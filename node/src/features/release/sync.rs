@@ -20,6 +20,7 @@ use stead_proto::site::Site;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::installer::{self, Installation};
+use super::room::Room;
 use super::scans::in_background;
 use super::{Error, Server};
 use crate::base::seed;
@@ -52,8 +53,8 @@ pub(super) async fn run(server: &Server) {
     loop {
         let applied = context.states.borrow_and_update().applied;
         let state = context.fresh_status().await.state;
-        let wanted =
-            Vec::from_iter(state.releases.kept.iter().map(|it| it.release).chain(state.releases.approved));
+        let room = Room::on(&context.data_dir);
+        let wanted = room.releases_to_keep(&state.releases);
         // A change of the site's paths ends the approval, and the next sync needs most blobs again.
         let awaits_approval = state.releases.approved.is_none() && state.site.release.is_some();
         let is_due = |duty: &Duty| {
@@ -66,12 +67,13 @@ pub(super) async fn run(server: &Server) {
             let mut result = work.carry_out(duty, &state.site).await;
             if matches!(&result, Err(Error::File { source, .. }) if source.kind() == ErrorKind::StorageFull) {
                 // The new release matters more than the earlier ones.
-                let (store, approved) = (server.store.clone(), Vec::from_iter(state.releases.approved));
+                let (store, needed) = (server.store.clone(), Room::Tight.releases_to_keep(&state.releases));
+                let has_earlier = wanted.len() > needed.len();
                 let prune = async move || {
-                    store.keep_only(&approved);
+                    store.keep_only(&needed);
                     Ok(())
                 };
-                if wanted.len() > 2 && in_background(prune).await.is_ok() {
+                if has_earlier && in_background(prune).await.is_ok() {
                     result = work.carry_out(duty, &state.site).await;
                 }
             }
@@ -89,7 +91,11 @@ pub(super) async fn run(server: &Server) {
             };
             kept = in_background(prune).await.ok();
         } else {
-            context.pause((state.applied < applied).then_some(POLL_EVERY)).await;
+            let data_dir = context.data_dir.clone();
+            tokio::select! {
+                () = context.pause((state.applied < applied).then_some(POLL_EVERY)) => {}
+                () = room.until_changed(&data_dir) => {}
+            }
         }
     }
 }
