@@ -2,6 +2,8 @@
 //!
 //! **Invariant.** The live server is only read. The sandbox has no network, and is gone once the [`Rehearsal`] is dropped.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -20,6 +22,10 @@ pub(super) const SHORT: Duration = Duration::from_secs(120);
 /// For apt, and for units and containers that wait for each other.
 pub(super) const LONG: Duration = Duration::from_secs(1_800);
 const COPIED_WITHIN: Duration = Duration::from_secs(12 * 3_600);
+/// What has run for so long does not end at its start.
+const STAYS_UP_FOR: Duration = Duration::from_secs(10);
+/// One job may end until another is ready.
+const STAYS_UP_TRIES: usize = 3;
 
 /// A file or a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +59,9 @@ pub struct Recipe {
     pub data: Vec<Part>,
     /// The data of containers, whose owners keep their numbers.
     pub numbered_data: Vec<Part>,
+    /// The directories of the data that the standby keeps writing to. The sandbox has empty ones in their place: an overlay shows
+    /// each new file of the directory below it, so it could never be emptied.
+    pub hidden: Vec<String>,
     /// The units of the databases outside containers.
     pub databases: Vec<String>,
     pub units: Vec<String>,
@@ -76,6 +85,8 @@ pub struct Rehearsal<'a> {
     recipe: &'a Recipe,
     /// The standby's address, and the keys with which the live server sends there. Without them, all passes through this machine.
     route: Option<(String, String)>,
+    /// When the copy of the data began, in Unix seconds of the live server.
+    copied_since: Cell<u64>,
     _hold: RunningScript,
 }
 
@@ -89,12 +100,14 @@ impl<'a> Rehearsal<'a> {
         let step = "start the rehearsal's sandbox";
         let hold = standby.keep(step, calling(SANDBOX, "hold", NO_WORDS).text(), LONG).await?;
         // Docker's layers cannot lie on an overlay.
-        let plain = Vec::from_iter(recipe.docker_root.iter().flat_map(|root| [root, "/var/lib/containerd"]));
+        let mut plain =
+            Vec::from_iter(recipe.docker_root.iter().flat_map(|root| [root, "/var/lib/containerd"]));
+        plain.extend(recipe.hidden.iter().map(String::as_str));
         let options =
             String::from_iter(recipe.properties.iter().map(|property| format!("--property={property} ")));
         let beginning = Script::new(SANDBOX, &[("OPTIONS", &options)]).call("begin", &plain);
         standby.run(step, beginning.text(), SANDBOX.as_bytes(), SHORT).await?;
-        Ok(Self { live, standby, recipe, route: None, _hold: hold })
+        Ok(Self { live, standby, recipe, route: None, copied_since: Cell::new(0), _hold: hold })
     }
 
     /// Lets the live server send straight to the standby at `address`. After an error, copies take the slow way.
@@ -126,29 +139,60 @@ impl<'a> Rehearsal<'a> {
     }
 
     pub async fn copy_code_and_data(&self) -> Result<(), RemoteError> {
-        let Recipe { code, numbered_data, databases, .. } = self.recipe;
-        let (mut data, mut directories) = (self.recipe.data.clone(), Vec::new());
+        let Recipe { code, data, numbered_data, databases, hidden, .. } = self.recipe;
+        let mut database_directories = Vec::new();
         for unit in databases {
-            let (step, script) =
-                (format!("find the data of {unit}"), calling(SITE, "data_directory", &[unit]));
-            let path = self.live.run(&step, script.text(), &[], SHORT).await?.trim_end().to_owned();
-            data.push(Part { path: path.clone(), excluded: Vec::new() });
-            directories.push([unit.clone(), path]);
+            let script = calling(SITE, "data_directory", &[unit]);
+            let path = self.live.run(&format!("find the data of {unit}"), script.text(), &[], SHORT).await?;
+            database_directories.push(Part::whole(path.trim_end().into()));
         }
-        let data_paths = Vec::from_iter(data.iter().chain(numbered_data).map(|part| part.path.as_str()));
-        let all_paths = code.iter().map(|part| part.path.as_str()).chain(data_paths.iter().copied());
-        self.run("make room for the site", "rm -rf --", &Vec::from_iter(all_paths)).await?;
+        let all_parts = code.iter().chain(data).chain(numbered_data).chain(&database_directories);
+        let in_the_way =
+            Vec::from_iter(all_parts.map(|part| &part.path).filter(|path| !hidden.contains(path)));
+        self.run("make room for the site", "rm -rf --", &in_the_way).await?;
         self.send("copy the code", "names", &packing("pack_code", code)).await?;
-        if data_paths.is_empty() {
-            return Ok(());
+
+        let now = self.live.run("read the clock", "date +%s", &[], SHORT).await?;
+        self.copied_since.set(now.trim().parse().unwrap_or(0_u64).saturating_sub(1));
+        for part in data.iter().chain(&database_directories) {
+            self.copy_data("names", part).await?;
         }
-        let reading = calling(SENDING, "print_checkpoints", &data_paths);
+        for part in numbered_data {
+            self.copy_data("numbers", part).await?;
+        }
+        self.send_changes("copy the SQLite databases", "pack_sqlite", "").await?;
+        for (unit, directory) in databases.iter().zip(&database_directories) {
+            self.run("put a database in its place", "move_database", &[unit, &directory.path]).await?;
+        }
+        Ok(())
+    }
+
+    /// Each part has its own checkpoints. A database keeps its log only for minutes, and the uploads may take an hour.
+    async fn copy_data(&self, owners: &str, part: &Part) -> Result<(), RemoteError> {
+        let reading = calling(SENDING, "print_checkpoints", &[&part.path]);
         let checkpoints = self.live.run("read the databases", reading.text(), &[], LONG).await?;
-        self.send("copy the data", "names", &packing("pack_data", &data)).await?;
-        self.send("copy the volumes", "numbers", &packing("pack_data", numbered_data)).await?;
-        self.feed("copy the databases", &calling(SITE, "write_checkpoints", NO_WORDS), &checkpoints).await?;
-        for words in directories {
-            self.run("put a database in its place", "move_database", &words).await?;
+        self.send("copy the data", owners, &packing("pack_data", std::slice::from_ref(part))).await?;
+        if !checkpoints.is_empty() {
+            self.feed("copy the databases", &calling(SITE, "write_checkpoints", NO_WORDS), &checkpoints)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the files that the data has got since its copy began. A database of the copy may name them. The site may run meanwhile.
+    pub async fn copy_new_files(&self) -> Result<(), RemoteError> {
+        self.send_changes("copy the new files", "pack_new_files", "new-").await
+    }
+
+    /// `function` packs what has changed since the copy began. `prefix` goes before the kind that `receive` gets.
+    async fn send_changes(&self, step: &str, function: &str, prefix: &str) -> Result<(), RemoteError> {
+        for (owners, parts) in [("names", &self.recipe.data), ("numbers", &self.recipe.numbered_data)] {
+            if parts.is_empty() {
+                continue;
+            }
+            let mut command = packing(function, parts);
+            command.insert(1, self.copied_since.get().to_string());
+            self.send(step, &format!("{prefix}{owners}"), &command).await?;
         }
         Ok(())
     }
@@ -193,7 +237,35 @@ impl<'a> Rehearsal<'a> {
         Ok(names.lines().map(String::from).collect())
     }
 
-    /// The last lines of those, or else of all.
+    /// The units and containers that do not keep running. One that is restarted after each crash runs at most moments, so this watches
+    /// them for some seconds.
+    pub async fn unsteady(&self) -> Result<BTreeSet<String>, RemoteError> {
+        let (names, step) = (self.lasting(), "watch the workers");
+        let mut unsteady = BTreeSet::new();
+        for _ in 0..STAYS_UP_TRIES {
+            let starts_before = self.run(step, "print_starts", &names).await?;
+            tokio::time::sleep(STAYS_UP_FOR).await;
+            let unwell = self.run(step, "print_unwell", &names).await?;
+            let starts_after = self.run(step, "print_starts", &names).await?;
+            unsteady = unwell.lines().map(String::from).collect();
+            unsteady.extend(restarted(&starts_before, &starts_after));
+            if unsteady.is_empty() {
+                break;
+            }
+        }
+        Ok(unsteady)
+    }
+
+    /// Stops these units, and returns those that had to be killed.
+    pub async fn stop(&self, units: &[&str]) -> Result<Vec<String>, RemoteError> {
+        if units.is_empty() {
+            return Ok(Vec::new());
+        }
+        let killed = self.run("stop the workers", "print_killed", units).await?;
+        Ok(killed.lines().map(String::from).collect())
+    }
+
+    /// The last lines of those that do not run, or else of all.
     pub async fn logs(&self) -> Result<String, RemoteError> {
         self.run("read the logs", "print_logs", &self.lasting()).await
     }
@@ -243,6 +315,12 @@ impl<'a> Rehearsal<'a> {
     }
 }
 
+/// From what `print_starts` has printed at two times.
+fn restarted(before: &str, after: &str) -> Vec<String> {
+    let changed = after.lines().filter(|line| !before.lines().any(|earlier| earlier == *line));
+    changed.filter_map(|line| line.split(' ').next()).map(String::from).collect()
+}
+
 /// A script for the standby that runs this one in the sandbox. It fails if there is none.
 pub(super) fn inside(script: &Script) -> Script {
     calling(SANDBOX, "inside", &["sh", "-c", script.text()])
@@ -268,6 +346,7 @@ mod tests {
     use super::*;
     use crate::servers::script::SampleServer;
     use crate::servers::ssh::words;
+    use stead_test_attribute::needs;
 
     #[test]
     fn the_log_of_a_database_is_sent_last_and_what_is_left_out_is_not_sent() {
@@ -330,5 +409,58 @@ mod tests {
         for file in ["my db/global/pg_control", "my db/ib_logfile0"] {
             assert_eq!(server.read(file).unwrap(), "old, and more");
         }
+    }
+
+    #[test]
+    fn an_upload_from_after_the_copy_is_added_and_no_file_of_a_running_store_is_touched() {
+        let server =
+            SampleServer::with(&[("live/db/PG_VERSION", ""), ("live/index", "old"), ("live/notes.db", "")]);
+        let lines = r#"mkdir copy; pack_data "$PWD/live" | tar -x --ignore-zeros -C copy
+            since=$(($(date +%s) - 1)); mkdir live/2027 live/cache
+            for file in 2027/photo index db/new notes.db-wal cache/page; do echo new > "live/$file"; done
+            pack_new_files "$since" "$PWD/live$IFS$PWD/live/cache" | tar -x --ignore-zeros --skip-old-files -C copy
+            cd "copy$PWD/live"; grep -rl new ."#;
+        assert_eq!(server.run(&Script::new(SENDING, &[]), lines).unwrap(), "./2027/photo\n");
+    }
+
+    /// Each commit changes the first and the last page, so a copy of two moments has a sum other than 0.
+    #[needs("sqlite3")]
+    #[test]
+    fn a_sqlite_database_that_is_written_during_a_slow_copy_arrives_as_of_one_moment() {
+        for mode in ["delete", "wal"] {
+            let lines = format!(
+                r#"mkdir live copy; since=$(($(date +%s) - 1))
+                sqlite3 live/db "pragma journal_mode = {mode}; create table t (n, filler);
+                    insert into t select 0, zeroblob(3000) from generate_series(1, 500)" > /dev/null
+                commit() {{ sqlite3 live/db 'update t set n = n + (rowid = 1) - (rowid = 500) where rowid in (1, 500)'; }}
+                sum() {{ sqlite3 "copy$PWD/live/db" 'pragma integrity_check; select sum(n) from t'; }}
+                pack_data "$PWD/live" | {{ dd bs=1k count=200 iflag=fullblock status=none; commit; cat; }} | tar -x --ignore-zeros -C copy
+                sum
+                (for _ in $(seq 200); do [ -e done ] || {{ commit; sleep 0.05; }}; done) &
+                pack_sqlite "$since" "$PWD/live" | tar -x --ignore-zeros -C copy
+                touch done; wait; sum"#
+            );
+            let sums = SampleServer::with(&[]).run(&Script::new(SENDING, &[]), &lines).unwrap();
+            assert_eq!(sums, "ok\n-1\nok\n0\n", "{mode}");
+        }
+    }
+
+    #[test]
+    fn a_job_that_runs_but_does_not_work_is_named() {
+        let server = r#"containers() { case $* in *unhealthy*) echo mailer ;; *) printf 'mailer\nweb\n' ;; esac; }
+            systemctl() { :; }
+            supervisorctl() { printf 'a RUNNING pid 7\nqueue:queue_00   FATAL   Exited too quickly\n'; }"#;
+        let names = units_and_containers(&["supervisor.service", "nginx.service"], &["web", "mailer"]);
+        let lines = format!("{server}\nprint_unwell {}", names.join(" "));
+        let unwell = SampleServer::with(&[]).run(&Script::new(SITE, &[]), &lines);
+        assert_eq!(unwell.unwrap(), "supervisor.service\nmailer\n");
+        assert_eq!(restarted("a.service 0\nweb 10:00\n", "a.service 2\nweb 10:00\n"), ["a.service"]);
+    }
+
+    #[test]
+    fn the_colours_of_a_log_are_left_out() {
+        let shown = SampleServer::with(&[])
+            .run(&Script::new(SITE, &[]), r"printf '\033[31mERROR\033[39m x\n' | extract blog 0");
+        assert_eq!(shown.unwrap(), "blog:\n    ERROR x\n");
     }
 }

@@ -1,4 +1,4 @@
-# Runs the site in the sandbox of a rehearsal. The caller runs one of these functions, all but the first four in the sandbox.
+# Runs the site in the sandbox of a rehearsal. The caller runs one of these functions, all but the first five in the sandbox.
 
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 # The same as in a sync.
@@ -25,6 +25,15 @@ data_directory() {
 # Usage: print_enabled UNIT…
 print_enabled() {
     for name; do [ "$(systemctl is-enabled -- "$name" 2> /dev/null)" != enabled ] || echo "$name"; done
+}
+
+# Usage: print_directories PATH…. Prints those that are directories, and have no link in their way.
+print_directories() {
+    for path; do
+        if [ -d "$path" ] && [ "$(realpath -- "$path")" = "$path" ]; then
+            printf '%s\n' "$path"
+        fi
+    done
 }
 
 # Usage: print_room PATH…. Prints their size, and what is free for a copy, in KiB.
@@ -93,6 +102,40 @@ print_failed() {
     done
 }
 
+# Usage: print_unwell NAME…. Like `print_failed`, and also those that run, but say of themselves that they do not work.
+print_unwell() {
+    print_failed "$@"
+    unhealthy=$(containers --filter health=unhealthy)
+    for name; do
+        case $name in
+        /*) printf '%s\n' "$unhealthy" | grep -Fx -- "${name#/}" ;;
+        supervisor.service) ! supervisorctl status 2> /dev/null | grep -Eq '^[^ ]+ +(FATAL|BACKOFF)' || echo "$name" ;;
+        esac
+    done
+    return 0
+}
+
+# Usage: print_starts NAME…. Prints each name, with words that differ after each start.
+print_starts() {
+    for name; do
+        case $name in
+        /*) start=$(docker inspect --format '{{.State.StartedAt}}' -- "${name#/}" 2> /dev/null) ;;
+        *) start=$(systemctl show --value --property NRestarts -- "$name") ;;
+        esac
+        echo "${name#/} $start"
+    done
+}
+
+# Usage: print_killed UNIT…. Stops them, as a move would, and prints those that have not stopped in their time.
+print_killed() {
+    timeout 600 systemctl stop -- "$@" 2> /dev/null
+    for name; do
+        if systemctl show --property Result,ActiveState -- "$name" | grep -Eq '^(Result=timeout|ActiveState=deactivating)$'; then
+            echo "$name"
+        fi
+    done
+}
+
 # Usage: print_logs NAME…. Of those that do not run and of all containers that have ended, or else of all.
 print_logs() {
     failed=$(print_failed "$@")
@@ -114,7 +157,7 @@ print_logs() {
 
 # Usage: extract NAME COUNT. Prints the lines of a log that tell of errors, or else its last COUNT. A crash loop repeats them with other numbers.
 extract() {
-    cut -c -300 | NAME=$1 awk -v count="$2" '
+    sed "s/$(printf '\033')\[[0-9;]*m//g" | cut -c -300 | NAME=$1 awk -v count="$2" '
         { plain = tolower($0); gsub(/[0-9]+/, "", plain) }
         seen[plain]++ || /^[ \t]+(at|File) / { next }
         { all[++lines] = $0 }

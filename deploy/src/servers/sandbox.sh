@@ -52,7 +52,10 @@ keep() {
 begin() {
     set -eu
     { cat; printf '\n"$@"\n'; } > "$place/run"
-    systemd-run --quiet --collect --unit "$unit" $OPTIONS --property Delegate=yes --property TasksMax=infinity --property OOMPolicy=continue \
+    # Docker resets the OOM score of its containers. So without a limit, the kernel may end the standby's real database instead of the copy.
+    memory_kb=$(awk '$1 == "MemAvailable:" { print int($2 * 0.85) }' /proc/meminfo)
+    systemd-run --quiet --collect --unit "$unit" $OPTIONS --property MemoryMax="${memory_kb}K" --property MemorySwapMax=0 \
+        --property Delegate=yes --property TasksMax=infinity --property OOMPolicy=continue \
         --property RuntimeMaxSec=1d --property KillSignal=SIGKILL --property StandardError="file:$place/errors" \
         --property 'CapabilityBoundingSet=~CAP_SYS_TIME CAP_SYS_MODULE CAP_SYS_RAWIO' sh "$place/run" enter_namespaces "$@"
     until inside systemctl is-active --quiet basic.target 2> /dev/null; do
@@ -154,11 +157,13 @@ receive_by_ssh() {
     receive "$SSH_ORIGINAL_COMMAND"
 }
 
-# Usage: receive names|numbers|images|nothing. The first two tell what stays the same of a file's owner.
+# Usage: receive [new-]names|[new-]numbers|images|nothing. The first two tell what stays the same of a file's owner. With `new-`, no file is replaced.
 receive() {
     case $1 in
     names) unpack ;;
     numbers) unpack --numeric-owner ;;
+    new-names) unpack --skip-old-files ;;
+    new-numbers) unpack --skip-old-files --numeric-owner ;;
     images) docker load --quiet > /dev/null ;;
     esac
 }

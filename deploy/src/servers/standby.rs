@@ -2,6 +2,8 @@
 //!
 //! **Invariant.** The standby's own data, containers and units are only read.
 
+use stead_proto::site::values::is_within;
+
 use super::rehearsal::{LONG, Part, Recipe, Rehearsal, SHORT, SITE, calling, packing};
 use super::script::{NO_WORDS, Script};
 use super::ssh::{Host, RemoteError};
@@ -59,6 +61,10 @@ impl Standby {
             let script = calling("", "docker info --format", &["{{.DockerRootDir}}"]);
             recipe.docker_root = Some(ask("ask Docker", script).await?);
         }
+        let paths = Vec::from_iter(recipe.numbered_data.iter().map(|part| &part.path));
+        let directories =
+            ask("find the directories of the data", calling(SITE, "print_directories", &paths)).await?;
+        recipe.hidden = to_hide(directories.lines(), recipe.docker_root.as_deref());
         let others = Vec::from_iter(self.other_units.iter().filter(|name| !self.job_units.contains(name)));
         let enabled = ask("ask which units are enabled", calling(SITE, "print_enabled", &others)).await?;
         recipe.units = self.database_units.iter().chain(&self.job_units).cloned().collect();
@@ -122,4 +128,12 @@ impl Found<'_> {
         let mut numbers = said.split_whitespace().map(|number| number.parse().unwrap_or_default());
         Ok([(); 2].map(|()| numbers.next().unwrap_or_default()))
     }
+}
+
+/// Docker's directory is empty in the sandbox anyhow. One directory within another is mounted after that.
+fn to_hide<'a>(directories: impl Iterator<Item = &'a str>, docker_root: Option<&str>) -> Vec<String> {
+    let is_of_docker = |path: &str| docker_root.is_some_and(|root| is_within(path, root));
+    let mut hidden = Vec::from_iter(directories.filter(|path| !is_of_docker(path)).map(String::from));
+    hidden.sort();
+    hidden
 }

@@ -1,4 +1,7 @@
 //! Tells whether a rehearsed page is the live one, by the rules with which the agents compare pages.
+//!
+//! Visitors keep writing while the data is copied. So the copy may have a post without its picture, and the live page may have changed
+//! since. Neither is a fault of the standby: before a difference counts, the copy gets the new files, and the live page is fetched again.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -18,6 +21,8 @@ const FILE_TYPES: [&str; 11] =
 /// The longest wait while a unit or a container has failed.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// While a page differs. A standby gets an upload some seconds after its row.
+const COPY_NEW_FILES_EVERY: Duration = Duration::from_secs(5);
 
 /// Compares the pages in the sandbox on `standby` with those of the live server.
 pub(crate) struct PageComparison<'a> {
@@ -36,10 +41,17 @@ impl PageComparison<'_> {
         patience: Duration,
     ) -> Result<Option<String>, RemoteError> {
         let begun = Instant::now();
+        let mut copied_at: Option<Instant> = None;
         while let Some(difference) = self.first_difference().await? {
             let waited = begun.elapsed();
-            if waited >= patience || (waited >= RECOVERS_WITHIN && !rehearsal.failed().await?.is_empty()) {
+            let has_failed = waited >= RECOVERS_WITHIN && !rehearsal.failed().await?.is_empty();
+            // However long a copy takes, its result is looked at.
+            if (waited >= patience || has_failed) && copied_at.is_some() {
                 return Ok(Some(difference));
+            }
+            if copied_at.is_none_or(|at| at.elapsed() >= COPY_NEW_FILES_EVERY) {
+                rehearsal.copy_new_files().await?;
+                copied_at = Some(Instant::now());
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
@@ -55,7 +67,10 @@ impl PageComparison<'_> {
         for (url, reference) in &self.references {
             let page = rehearsed.page(url).await?;
             if let Some(difference) = reference.difference(&page, &ignore) {
-                return Ok(Some(format!("{url} {difference}")));
+                let has_content = works(page.status);
+                if !has_content || !reference.is_excused(&page, self.live.page(url).await?, &ignore) {
+                    return Ok(Some(format!("{url} {difference}")));
+                }
             }
             let files = files_of(&page, &hosts);
             let failing =
@@ -93,6 +108,15 @@ impl Reference {
         let varying = [Aspect::Title, Aspect::Size].into_iter().filter(|_| varies);
         let ignore = ignore.iter().copied().chain(varying).collect();
         rehearsed.difference(&after, &ignore).map(|problem| problem.to_string())
+    }
+
+    /// Whether the rehearsed page differs only in what visitors have changed on the live one since the copy.
+    fn is_excused(&self, rehearsed: &Page, live_now: Page, ignore: &BTreeSet<Aspect>) -> bool {
+        // An error page has another title too.
+        if live_now.status != self.after.status {
+            return false;
+        }
+        Self { before: live_now, after: self.after.clone() }.difference(rehearsed, ignore).is_none()
     }
 }
 
@@ -178,5 +202,15 @@ mod tests {
             "example.org/e.png",
         ];
         assert_eq!(files, expected.map(|rest| format!("https://{rest}")));
+    }
+
+    #[test]
+    fn a_title_that_has_changed_only_after_the_copy_is_not_compared_either() {
+        let live = Reference { before: page(200, "Hats"), after: page(200, "Hats") };
+        let is_excused = |rehearsed, live_now| live.is_excused(&rehearsed, live_now, &[].into());
+        assert!(is_excused(page(200, "Coats"), page(200, "Shoes")));
+        assert!(!is_excused(page(200, "Welcome to nginx!"), page(200, "Hats")));
+        assert!(!is_excused(page(200, "Welcome to nginx!"), page(502, "Bad Gateway")));
+        assert!(!is_excused(page(403, "Forbidden"), page(200, "Shoes")));
     }
 }
