@@ -175,7 +175,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         #[cfg(target_os = "linux")]
         Command::TryChecks(_) => try_checks::run(),
         Command::Init(args) => init::run(args, output),
-        Command::Status(args) => on_runtime(session()?, async |s| status::run(s, args).await),
+        Command::Status(args) => status::run(args, global, output),
         Command::Nodes(args) => on_runtime(session()?, async |s| nodes::run(s, args).await),
         Command::Endpoints(_) => on_runtime(session()?, endpoints::run),
         Command::Services(_) => on_runtime(session()?, services::run),
@@ -233,7 +233,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),
         Command::Notify(args) => on_runtime(session()?, async |s| notify::command::run(s, args).await),
         Command::Report(args) => on_runtime(session()?, async |s| report::run(s, args).await),
-        Command::Away(args) => on_runtime(session()?, async |s| away::run(s, args).await),
+        Command::Away(args) => away::run(args, global, output),
         Command::AbuseReport(args) => on_runtime(session()?, async |s| abuse::command::run(s, args).await),
         Command::Completions(args) => completions::run(args),
         Command::Man(args) => man::run(args),

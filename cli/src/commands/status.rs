@@ -1,11 +1,12 @@
 //! `stead status`. Its JSON and text are in [`crate::show`], because `stead watch` prints them too.
 
-use super::shared::session::Session;
+use super::shared::session::{Global, Session, on_runtime};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::json::{Document, Health, Mesh, Takeover};
+use crate::output::{self, Output};
 use crate::words::now_unix_ms;
-use crate::{render, view};
+use crate::{findings, render, view};
 use clap::Args;
 use serde::Serialize;
 
@@ -40,7 +41,17 @@ impl Document for Status {
     const KIND: &'static str = Mesh::KIND;
 }
 
-pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &StatusArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    let is_overview = !args.all && !output.is_json();
+    if is_overview && let Some(step) = Session::step_of_protect(global) {
+        let line = findings::protect_is_running(&step).line();
+        output::text(&format!("{line}\n\n`stead status --all` shows the mesh as it is so far.\n"))?;
+        return Ok(Exit::Degraded);
+    }
+    on_runtime(Session::open(global, *output)?, async |session| ask(session, args).await)
+}
+
+async fn ask(session: &Session, args: &StatusArgs) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let status = Status { mesh: view::mesh(&agreement), takeovers: view::takeovers(&agreement) };

@@ -32,6 +32,7 @@ use crate::codec::versions::{MeshVersion, is_default};
 use crate::dns::Dns;
 use crate::features;
 use crate::features::absence::accounting::Accounting;
+use crate::features::absence::waivers::Waivers;
 use crate::features::abuse::spec::AbuseSpec;
 use crate::features::backup::offsite::OffsiteSpec;
 use crate::features::backup::spec::BackupSpec;
@@ -117,6 +118,8 @@ pub struct Site {
     pub accounting: Option<Accounting>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub offsite: Option<Box<OffsiteSpec>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub away: Waivers,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -226,6 +229,7 @@ impl Site {
         features::pages::spec::check(self, &mut report_error);
         features::placement::spec::check(self, &mut report_error);
         self.accounting.iter().for_each(|accounting| accounting.check(&mut report_error));
+        self.away.check(&mut report_error);
         features::notify::heartbeat::check(self, &mut report_error);
         features::jobs::spec::check(self, version, &mut report_error);
         features::release::check::check(self, &mut report_error);

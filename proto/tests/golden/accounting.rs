@@ -3,6 +3,7 @@
 use stead_proto::admin::Status;
 use stead_proto::features::absence::accounting::{Accounting, Part};
 use stead_proto::features::absence::forecast::Forecast;
+use stead_proto::features::absence::waivers::Waivers;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::site::Site;
 
@@ -19,4 +20,7 @@ pub(crate) fn add(samples: &mut Samples) {
     let forecast = Forecast { unaccounted: unaccounted.clone(), ..Forecast::default() };
     samples.add("forecast::Forecast::unaccounted", forecast, LIMIT);
     samples.add("admin::Status::unaccounted", Status { unaccounted, ..views::status() }, LIMIT);
+    let away = Waivers { items: ["worker.service".into()].into() };
+    samples.add("waivers::Waivers", away.clone(), LIMIT);
+    samples.add("site::Site::away", Site { away, ..Site::default() }, LIMIT);
 }

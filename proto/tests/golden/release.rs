@@ -5,8 +5,8 @@ use stead_proto::features::release::listing::{
 };
 use stead_proto::features::release::spec::{Follow, ReleaseSpec};
 use stead_proto::features::release::{
-    Basis, Change, Comparison, Ending, Had, Kept, Origin, OwnSeen, Progress, RehearsalSeen, Rehearsed,
-    ReleaseSeen, Releases, Stored, SyncRecord, Wish,
+    Basis, Change, Comparison, Ending, Had, JobFault, Kept, Origin, OwnSeen, Progress, RehearsalSeen,
+    Rehearsed, ReleaseSeen, Releases, Stored, SyncRecord, Wish,
 };
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
@@ -147,7 +147,17 @@ fn following(samples: &mut Samples) {
     let change = Change { since_unix_ms: 70_001, was_holder: true, waits: Some("why".into()) };
     let wish = Wish { after: 70_000, fingerprint: [8; 32] };
     let own = OwnSeen { change: Some(change.clone()), wish: Some(wish), lacks_copy: true };
-    let last = Rehearsed { fingerprint: [8; 32], unix_ms: 70_001, failure: Some("why".into()), failures: 2 };
+    let last = Rehearsed {
+        fingerprint: [8; 32],
+        unix_ms: 70_001,
+        failure: Some("why".into()),
+        failures: 2,
+        job_faults: None,
+    };
+    let faults = every!(JobFault: Failed("a".into()); Killed("b".into()););
+    samples.add_all("release::JobFault", faults, LIMIT);
+    let job_faults = Some(vec![JobFault::Failed("a".into())]);
+    samples.add("release::Rehearsed::job_faults", Rehearsed { job_faults, ..last.clone() }, LIMIT);
     let rehearsal = RehearsalSeen { is_running: true, answered: 251, last: Some(last.clone()) };
     let seen = ReleaseSeen { own: own.clone(), rehearsal: Some(rehearsal.clone()), ..ReleaseSeen::default() };
     let spec = ReleaseSpec { follow: Some(follow.clone()), rehearses: true, ..ReleaseSpec::default() };

@@ -179,6 +179,7 @@ pub(crate) fn site() -> Site {
         release: None,
         accounting: None,
         offsite: None,
+        away: Default::default(),
     }
 }
 

@@ -135,7 +135,7 @@ fn the_second_failure_of_a_rehearsal_is_an_incident_until_one_passes() {
     let (standby, mut seen) = (standbys(&world)[0], RehearsalSeen::default());
     scan(&mut world, standby, 1);
     let is_told = |failure: Option<&str>| {
-        seen.record([1; 32], unix_ms(&world), failure.map(String::from));
+        seen.record([1; 32], unix_ms(&world), failure.map_or(Ok(Vec::new()), |why| Err(why.into())));
         report(&mut world, standby, Observation::Rehearsal(Some(seen.clone().into())));
         told(&world, &IncidentKind::Rehearsal(standby)).is_some()
     };

@@ -7,7 +7,7 @@ mod tests;
 
 use super::shared::change::{finish, order};
 use super::shared::inspections;
-use super::shared::session::{Session, state};
+use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::ask::ask_each;
 use crate::client::aliases;
@@ -15,7 +15,7 @@ use crate::exit::{Exit, Failure};
 use crate::features::{pages, release};
 use crate::findings::{self, Evidence, PlannedAbsence, Until};
 use crate::json::{Document, Finding, FindingKind, Severity};
-use crate::output::Outcome;
+use crate::output::{Outcome, Output};
 use crate::render::{Paint, tone};
 use crate::words::{day, now_unix_ms};
 use crate::{progress, view};
@@ -61,7 +61,8 @@ pub(super) struct AwayArgs {
     /// End the absence now
     #[arg(long, conflicts_with_all = ["time", "start"])]
     end: bool,
-    /// Say yes although a server has data that site.toml does not cover
+    #[allow(rustdoc::broken_intra_doc_links, reason = "it is help")]
+    /// Say yes although a server has data that site.toml does not cover; `waive` under [away] does that for one item
     #[arg(long)]
     allow_uncovered_data: bool,
     /// The list of registries that tell when a domain expires; `off` asks none
@@ -105,6 +106,18 @@ struct Item {
     fix: String,
 }
 
+impl Item {
+    fn of(mut finding: Finding, now_unix_ms: u64) -> Self {
+        let mut check = finding.kind.as_str();
+        if finding.severity.fails_status() || finding.kind == FindingKind::Setup {
+            check = "status";
+            finding.due_unix_ms = Some(now_unix_ms);
+        }
+        let fix = finding.remedy.clone().unwrap_or_else(|| "See `stead status --all`.".into());
+        Self { check, blocks: finding.severity.fails_away(), fix, finding }
+    }
+}
+
 impl Document for Away {
     const KIND: &'static str = "away";
 }
@@ -133,7 +146,18 @@ impl Outcome for Away {
     }
 }
 
-pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &AwayArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    if let Some(until) = &args.time
+        && !args.start
+        && let Some(step) = Session::step_of_protect(global)
+    {
+        let findings = vec![Item::of(findings::protect_is_running(&step), now_unix_ms())];
+        return output.finish(&Away { ready: false, until_unix_ms: until.unix_ms, started: false, findings });
+    }
+    on_runtime(Session::open(global, *output)?, async |session| ask(session, args).await)
+}
+
+async fn ask(session: &Session, args: &AwayArgs) -> Result<Exit, Failure> {
     if !args.end {
         return session.output.finish(&check(session, args).await?);
     }
@@ -212,20 +236,13 @@ pub(super) fn judge(
     let (now_unix_ms, until_unix_ms, started) =
         (absence.now_unix_ms, absence.until.unix_ms, absence.is_started);
     let evidence = Evidence { inspections, absence: Some(absence) };
-    let mut items = Vec::new();
-    for mut finding in findings::all(agreement, &view::mesh(agreement), &evidence) {
-        // A fallback level says the same as the first, and the second ends in a moment.
-        if matches!(finding.kind, FindingKind::LeaseGate | FindingKind::Behind) {
-            continue;
-        }
-        let mut check = finding.kind.as_str();
-        if finding.severity.fails_status() || finding.kind == FindingKind::Setup {
-            check = "status";
-            finding.due_unix_ms = Some(now_unix_ms);
-        }
-        let fix = finding.remedy.clone().unwrap_or_else(|| "See `stead status --all`.".into());
-        items.push(Item { check, blocks: finding.severity.fails_away(), fix, finding });
+    let mut findings = findings::all(agreement, &view::mesh(agreement), &evidence);
+    // A fallback level says the same as the first, and the second ends in a moment.
+    findings.retain(|finding| !matches!(finding.kind, FindingKind::LeaseGate | FindingKind::Behind));
+    if findings.iter().any(Finding::is_of_unfinished_protect) {
+        findings.retain(Finding::matters_during_protect);
     }
+    let mut items = Vec::from_iter(findings.into_iter().map(|finding| Item::of(finding, now_unix_ms)));
     items.sort_by_key(|item| (!item.blocks, item.finding.due_unix_ms.unwrap_or(u64::MAX)));
     Away { ready: !items.iter().any(|item| item.blocks), until_unix_ms, started, findings: items }
 }

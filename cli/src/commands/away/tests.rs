@@ -217,3 +217,81 @@ fn a_key_that_the_home_no_longer_accepts_is_named() {
     let of_keys = Vec::from_iter(advice.iter().filter(|line| line.contains("SSH key")));
     assert!(matches!(of_keys[..], [only] if only.contains("lost of ann opens b, but not a")), "{advice:?}");
 }
+
+/// The findings of one check that make the answer no, each as its waiver, if the holder sends this forecast.
+fn blocking(check: &str, forecast: &Forecast, change: impl Fn(&mut State)) -> Vec<String> {
+    let answers = at_home(change);
+    let absence =
+        PlannedAbsence { forecasts: [(NodeId(1), forecast.clone())].into(), ..sample::three_weeks() };
+    let away = judge(&Agreement::of(&answers), BTreeMap::new(), absence);
+    let blocking = away.findings.into_iter().filter(|item| item.check == check && item.blocks);
+    blocking.map(|item| item.finding.waiver.unwrap_or_default()).collect()
+}
+
+fn waive(state: &mut State, label: &str) {
+    state.site.away.items.insert(label.into());
+}
+
+#[test]
+fn on_a_site_written_by_hand_each_store_that_nothing_copies_counts_until_it_is_waived() {
+    let stores = vec![
+        Store::Cache { product: "Redis".into(), unit: Some("redis-server.service".into()) },
+        Store::Sqlite("/srv/app/notes.db".into()),
+        Store::Volume("/volumes/a".into()),
+    ];
+    let unaccounted = Some(vec![Part::Path("/srv/uploads".into()), Part::Path("/volumes/a".into())]);
+    let forecast = Forecast { stores, unaccounted, ..Forecast::default() };
+    let all = ["redis-server.service", "/srv/app/notes.db", "/volumes/a", "/srv/uploads"];
+    assert_eq!(blocking("uncovered-data", &forecast, |_| {}), all);
+    for waived in all {
+        let others = Vec::from_iter(all.into_iter().filter(|label| *label != waived));
+        assert_eq!(blocking("uncovered-data", &forecast, |state| waive(state, waived)), others);
+    }
+}
+
+#[test]
+fn the_waiver_of_a_container_does_not_cover_a_second_one() {
+    let with_containers = |count| Forecast {
+        stores: vec![Store::Cache { product: "Redis".into(), unit: None }; count],
+        unaccounted: Some(Vec::new()),
+        ..Forecast::default()
+    };
+    let waive_one = |state: &mut State| waive(state, "Redis in a container");
+    assert!(blocking("uncovered-data", &with_containers(1), waive_one).is_empty());
+    assert_eq!(blocking("uncovered-data", &with_containers(2), waive_one), ["Redis in 2 containers"]);
+}
+
+#[test]
+fn without_a_release_the_answer_is_no_until_that_is_waived() {
+    assert_eq!(blocking("release", &Forecast::default(), |_| {}), ["release"]);
+    assert!(blocking("release", &Forecast::default(), |state| waive(state, "release")).is_empty());
+}
+
+#[test]
+fn a_certificate_that_could_not_be_read_makes_the_answer_no() {
+    let with_tls = |state: &mut State| {
+        let spec = state.site.endpoints.get_mut(&sample::name("www")).unwrap();
+        spec.ports = [443].into();
+        spec.host = Some("www.example.org".into());
+    };
+    assert_eq!(blocking("certificate", &Forecast::default(), with_tls), ["certificate www.example.org"]);
+    let read = ServedCertificate { host: "www.example.org".into(), expires_unix_ms: in_days(80) };
+    let forecast = Forecast { certificates: vec![read], ..Forecast::default() };
+    assert!(blocking("certificate", &forecast, with_tls).is_empty());
+}
+
+#[test]
+fn while_protect_has_not_finished_status_and_away_say_only_that() {
+    let answers = at_home(|state| {
+        std::sync::Arc::make_mut(state.site_history.last_mut().unwrap()).text =
+            crate::stored_text::setup::PROTECT_SITE.into();
+    });
+    let agreement = Agreement::of(&answers);
+    let away = judge(&agreement, BTreeMap::new(), sample::three_weeks());
+    assert!(!away.ready);
+    let texts = Vec::from_iter(away.findings.iter().map(|item| item.finding.text.as_str()));
+    assert_eq!(texts, ["`stead protect` has not finished."]);
+    let overview = crate::render::overview(&view::mesh(&agreement), &[], Paint::Plain, NOW_UNIX_MS);
+    assert!(overview.contains("has not finished"), "{overview}");
+    assert!(!overview.contains("would lose"), "{overview}");
+}

@@ -68,7 +68,7 @@ use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, ms, settled_state};
-use super::shared::setup::{Goal, Stage};
+use super::shared::setup::{Goal, Running, Stage};
 use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note, warn};
@@ -211,6 +211,7 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
     };
     let directory = args.out.clone().map_or_else(default_directory, Ok)?;
     let context = context_file(&directory);
+    let running = Running::begin(&context)?;
     let open = || {
         Ok::<_, Failure>(
             Session::open(&Global { context: Some(context.clone()), ..global.clone() }, *output)?.patient(),
@@ -256,6 +257,7 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         wants_rehearsal: goal == Goal::Protect && !context.exists() && !args.no_rehearsal,
         wants_drill: !args.no_drill,
         runner: Runner::default(),
+        running: &running,
     };
     let global = Global { context: Some(context.clone()), timeout: None, ..global.clone() };
     let deployment = Deployment { args: deploy_arguments(args)?, global: &global, output };

@@ -34,6 +34,7 @@ impl Steps<'_> {
     pub(super) async fn rehearse(&self) -> Result<(), Failure> {
         let (live, standby, site) = (&self.first.name, &self.standby.name, self.path.display());
         note(&format!("\nRehearse the site on {standby}, without a network. {live} is only read"));
+        self.running.set_step(&format!("Rehearse the site on {standby}"));
         let cause = match Box::pin(self.try_to_rehearse()).await {
             Ok(()) => return Ok(()),
             Err(Stop::Step(error)) => lines_for_terminal(&error.to_string()),
@@ -108,7 +109,7 @@ impl Steps<'_> {
         if !failed.is_empty() {
             note(&lines_for_terminal(&rehearsal.logs().await?));
             warn(&terminal_safe(&format!(
-                "the pages work without {}, which failed as above. Only a drill tries that with a network.",
+                "the pages work without {}, which failed as above. If that happens again in the standby's own rehearsal, `stead away` says no.",
                 list(&failed)
             )));
         }

@@ -110,7 +110,11 @@ pub(super) async fn wait(
             return Ok(());
         }
         rest = rest.saturating_sub(EXPLAIN_EVERY);
-        let latest = view::mesh(&Agreement::of(&session.ask().await)).advice.join("\n- ");
+        let mut mesh = view::mesh(&Agreement::of(&session.ask().await));
+        mesh.advice.retain(|line| {
+            mesh.findings.iter().all(|it| !it.is_of_unfinished_protect() || it.line() != *line)
+        });
+        let latest = mesh.advice.join("\n- ");
         if latest != advice && !latest.is_empty() && !rest.is_zero() {
             crate::output::note(&format!("Still {waiting}. `stead status` says:\n- {latest}"));
         }

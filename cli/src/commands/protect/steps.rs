@@ -17,7 +17,7 @@ use crate::commands::drain::{self, DrainArgs};
 use crate::commands::drill::{self, DrillArgs};
 use crate::commands::shared::servers::checks::FailingChecks;
 use crate::commands::shared::session::{Global, Session, settled_state};
-use crate::commands::shared::setup::{self, Goal, Progress, Stage, Step, Then};
+use crate::commands::shared::setup::{self, Goal, Progress, Running, Stage, Step, Then};
 use crate::exit::Failure;
 use crate::features::database::command::CopyArgs;
 use crate::features::database::view::databases;
@@ -74,6 +74,7 @@ pub(super) struct Steps<'a> {
     pub(super) wants_rehearsal: bool,
     pub(super) wants_drill: bool,
     pub(super) runner: Runner,
+    pub(super) running: &'a Running,
 }
 
 /// All that `stead deploy` needs but the site.
@@ -106,6 +107,7 @@ impl Steps<'_> {
             self.open_ufw(server).await.map_err(failed)?;
         }
         let goal = self.goal;
+        self.running.set_step(&Step::Install.title(goal));
         let before = Progress { goal, stage: reached, is_edited: false };
         setup::take([Step::Install], before, async |_| watched(watch, self.deploy(&mut deployment)).await)
             .await?;
@@ -122,7 +124,8 @@ impl Steps<'_> {
             self.copy_files(session, start).await?;
         }
         let mut is_ready = false;
-        let run = async |step| {
+        let run = async |step: Step| {
+            self.running.set_step(&step.title(goal));
             match step {
                 // They have run above.
                 Step::Install | Step::ChooseHolders | Step::ApplySite => {}

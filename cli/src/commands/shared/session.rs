@@ -1,10 +1,11 @@
 //! The global flags, and the session of a command that contacts a mesh: connection, timeouts, output,
 //! signals.
 
+use super::setup::Running;
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::ask::{MeshAccess, query_all};
-use crate::context::{Contact, Context, Found, SearchPaths};
+use crate::context::{Contact, Context, DEPLOYED, Found, SearchPaths, config_home};
 use crate::exit::{Exit, Failure};
 use crate::output::{Color, Output};
 use crate::submit::Submitter;
@@ -70,6 +71,16 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn has_mesh(global: &Global) -> bool {
         SearchPaths::usual(global.context.clone(), |name| std::env::var_os(name)).find().is_ok()
+    }
+
+    /// The step of the `stead protect` that works on the selected mesh from this machine. That mesh may not exist yet.
+    pub(crate) fn step_of_protect(global: &Global) -> Option<String> {
+        let context_file = match places(global).find() {
+            Ok(Found::Context(path)) => path,
+            Ok(Found::Socket(_)) => return None,
+            Err(_) => config_home(|name| std::env::var_os(name))?.join(DEPLOYED).join("operator/mesh.toml"),
+        };
+        Running::step_of(&context_file)
     }
 
     /// Finds the mesh and reads the operator's key.

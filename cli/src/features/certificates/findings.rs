@@ -6,6 +6,7 @@ use crate::json::{Finding, FindingKind as Kind};
 use crate::words::list;
 use stead_proto::features::certificates::spec::covers;
 use stead_proto::id::NodeId;
+use stead_proto::site::TLS_PORTS;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -16,8 +17,46 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     if let Some(absence) = facts.absence {
+        found.extend(not_read(facts, absence));
         found.extend(not_renewed(facts, absence));
         found.extend(failing_renewals(facts, absence));
+    }
+    found
+}
+
+/// A certificate that was not read may expire tomorrow. A cold standby shows none, so its rehearsal checks that.
+fn not_read(facts: &Facts<'_>, absence: &PlannedAbsence) -> Vec<Finding> {
+    let site = &facts.state.site;
+    let mut unread = Vec::new();
+    for (name, spec) in &site.endpoints {
+        // Visitors of a tunnel get the certificate of its provider.
+        if spec.connector().is_some() || !spec.ports.iter().any(|port| TLS_PORTS.contains(port)) {
+            continue;
+        }
+        let mut hosts = Vec::from_iter(spec.hosts().map(String::from));
+        if spec.host.is_none() {
+            hosts.push(spec.address.to_string());
+        }
+        let holder = facts.agreement.holding(name).holder;
+        for (node, forecast) in &absence.forecasts {
+            let runs_application =
+                holder == Some(*node) || (facts.state.is_server(*node) && !site.is_cold(spec));
+            if !runs_application {
+                continue;
+            }
+            let is_read = |host: &String| forecast.certificates.iter().any(|served| served.host == *host);
+            unread.extend(hosts.iter().filter(|host| !is_read(host)).map(|host| (*node, host.clone())));
+        }
+    }
+    let mut found = Vec::new();
+    for (host, servers) in facts.group(unread) {
+        let text =
+            format!("The certificate for {host} could not be read on {}, so it may expire.", list(&servers));
+        let remedy = format!(
+            "Check there that `openssl s_client -connect localhost:443 -servername {host}` shows one."
+        );
+        let finding = Risk.finding(Kind::Certificate, text).remedy(remedy).about(&host).on_all(servers);
+        found.push(finding.waivable_as(format!("certificate {host}")));
     }
     found
 }

@@ -7,7 +7,7 @@ use crate::json::{Finding, FindingKind as Kind, Severity};
 use crate::words::{date, list, terminal_safe};
 use stead_proto::features::release::listing::Difference;
 use stead_proto::features::release::rehearsal::Verdict;
-use stead_proto::features::release::{Comparison, PART};
+use stead_proto::features::release::{Comparison, JobFault, PART};
 use stead_proto::id::{Digest, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::site::Site;
@@ -16,10 +16,7 @@ use stead_proto::state::State;
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let (state, mut found) = (facts.state, Vec::new());
     let Some(reference) = state.release_reference() else {
-        let text = "Nothing compares the code and the configuration of the servers.";
-        if state.site.release.is_none() || facts.absence.is_some() {
-            found.push(Unchecked.finding(Kind::Release, text).remedy(format!("Add [release] {APPLY}.")));
-        }
+        found.extend(not_compared(facts));
         return found;
     };
     for node in state.trusted().filter(|node| state.has_release(*node)) {
@@ -41,9 +38,10 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         facts.of_incidents(Fault, Kind::Release, |kind| matches!(kind, IncidentKind::OlderRelease(_))),
     );
     found.extend(without_copy(facts));
-    found.extend(
-        rehearsals::of(facts.agreement).iter().map(|standby| rehearsal(facts, standby).on(&standby.name)),
-    );
+    for standby in rehearsals::of(facts.agreement) {
+        found.push(rehearsal(facts, &standby).on(&standby.name));
+        found.extend(rehearsed_jobs(&standby));
+    }
     found.extend(untested_entrances(state));
     let mut parts = facts.statuses().flat_map(|(_, status)| &status.rungs);
     if let Some(part) = parts.find(|part| part.part == PART) {
@@ -52,6 +50,22 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(Unchecked.finding(Kind::Release, text).remedy(remedy));
     }
     found
+}
+
+/// The standby may have last year's code, so that makes the answer of `stead away` no.
+fn not_compared(facts: &Facts<'_>) -> Option<Finding> {
+    let severity = match facts.absence {
+        Some(_) => Risk,
+        None if facts.state.site.release.is_none() => Unchecked,
+        None => return None,
+    };
+    let text = "Nothing compares the code and the configuration of the servers.";
+    Some(
+        severity
+            .finding(Kind::Release, text)
+            .remedy(format!("Add [release] {APPLY}."))
+            .waivable_as("release"),
+    )
 }
 
 /// A difference is a fault once it has outlasted a deployment.
@@ -117,7 +131,7 @@ fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
     match &standby.verdict {
         Verdict::Passed(at) if is_current => {
             let text = format!(
-                "{name} has passed a rehearsal of this release on {}. That tests pages, but no write, no worker and no call to the outside.",
+                "{name} has passed a rehearsal of this release on {}. That tests pages and whether workers run, but no write and no call to the outside.",
                 date(*at)
             );
             Unchecked.finding(Kind::Failover, text).remedy("Only `stead drill` moves the real site.")
@@ -137,6 +151,29 @@ fn rehearsal(facts: &Facts<'_>, standby: &rehearsals::Standby) -> Finding {
                 .remedy("Run `stead rehearse`.")
         }
     }
+}
+
+/// The pages may work beside a worker that does not. That is no fault of the standby, since the worker may only lack the network.
+fn rehearsed_jobs(standby: &rehearsals::Standby) -> Vec<Finding> {
+    let name = &standby.name;
+    if !matches!(standby.verdict, Verdict::Passed(_)) {
+        return Vec::new();
+    }
+    let Some(faults) = &standby.job_faults else {
+        let text = format!("The rehearsal on {name} has not told whether the workers run.");
+        let remedy = "Upgrade stead on all servers. It then takes ten minutes until the mesh version rises.";
+        return vec![Risk.finding(Kind::Failover, text).remedy(remedy).on(name)];
+    };
+    let finding = |fault: &JobFault| {
+        let text = format!("In the rehearsal on {name}, {fault}.");
+        let remedy = "See `journalctl -u stead-rehearse` there, correct that, and run `stead rehearse`. A rehearsal has no network.";
+        Risk.finding(Kind::Failover, text)
+            .remedy(remedy)
+            .about(fault.label())
+            .on(name)
+            .waivable_as(fault.label())
+    };
+    faults.iter().map(finding).collect()
 }
 
 /// A rehearsal has no network, and only a forwarder answers on a cold standby.

@@ -11,9 +11,11 @@ use crate::words::terminal_safe;
 use clap::Args;
 use serde::Serialize;
 use std::time::Duration;
+use stead_proto::features::release::JobFault;
 use stead_proto::features::release::rehearsal::Verdict;
 use stead_proto::id::NodeId;
 use stead_proto::order::Act;
+use stead_proto::site::Site;
 
 /// For an obstacle to go away.
 const BEGINS_WITHIN: Duration = Duration::from_secs(60);
@@ -42,6 +44,8 @@ pub(crate) struct Standby {
     pub(crate) node: NodeId,
     pub(crate) name: String,
     pub(crate) verdict: Verdict,
+    /// Of the last rehearsal, if it has checked the jobs.
+    pub(crate) job_faults: Option<Vec<JobFault>>,
     pub(crate) is_running: bool,
     /// While the holder has a release that this server lacks, it rehearses only on request.
     pub(crate) is_put_off: bool,
@@ -81,6 +85,7 @@ pub(crate) fn of(agreement: &Agreement<'_>) -> Vec<Standby> {
             node,
             name: state.name_of(node),
             verdict: state.rehearsal_verdict(report, holder),
+            job_faults: seen.last.and_then(|last| last.job_faults),
             is_running: seen.is_running,
             is_put_off: holder
                 .and_then(|holder| holder.release_change())
@@ -94,8 +99,8 @@ pub(crate) fn of(agreement: &Agreement<'_>) -> Vec<Standby> {
 
 pub(crate) fn remedy(server: &str) -> String {
     format!(
-        "See `journalctl -u stead-rehearse` on {server}, correct that, and run `stead rehearse`. If the site cannot start without a \
-         network, remove `rehearse` from [release], and run `stead drill` after each deployment."
+        "See `journalctl -u stead-rehearse` on {server}, correct that, and run `stead rehearse`. If only a worker needs a network, \
+         add it to `waive` under [away]. If the site cannot start without one, remove `rehearse` from [release], and run `stead drill` after each deployment."
     )
 }
 
@@ -118,20 +123,31 @@ pub(crate) async fn run(session: &Session) -> Result<Rehearsals, Failure> {
         super::compare_with_holder(session).await;
         until_within(session, REPORTED_WITHIN, "waiting for the result", have_verdicts).await;
     }
-    let result = |standby: Standby| {
-        let finished = standby.answered >= index;
-        let problem = match standby.verdict {
-            Verdict::Passed(_) if finished => None,
-            Verdict::Failed { why, .. } if finished => {
-                Some(format!("has failed its rehearsal: {}", terminal_safe(&why)))
-            }
-            Verdict::Passed(_) | Verdict::Failed { .. } | Verdict::Due => {
-                Some(standby.obstacle.unwrap_or("has not finished").into())
-            }
-        };
-        Rehearsed { node: standby.name, finished, passed: problem.is_none(), problem }
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let site = &settled_state(&agreement)?.site;
+    let standbys = of(&agreement).into_iter().map(|standby| result(site, standby, index)).collect();
+    Ok(Rehearsals { standbys })
+}
+
+/// `index` is that of the request in the log.
+fn result(site: &Site, standby: Standby, index: u64) -> Rehearsed {
+    let finished = standby.answered >= index;
+    let faults = standby.job_faults.iter().flatten().filter(|fault| !site.does_without(fault.label()));
+    let faults = Vec::from_iter(faults.map(|fault| terminal_safe(&fault.to_string())));
+    let problem = match standby.verdict {
+        Verdict::Passed(_) if finished && faults.is_empty() => None,
+        Verdict::Passed(_) if finished => {
+            Some(format!("has shown the holder's pages, but {}", faults.join(", and ")))
+        }
+        Verdict::Failed { why, .. } if finished => {
+            Some(format!("has failed its rehearsal: {}", terminal_safe(&why)))
+        }
+        Verdict::Passed(_) | Verdict::Failed { .. } | Verdict::Due => {
+            Some(standby.obstacle.unwrap_or("has not finished").into())
+        }
     };
-    Ok(Rehearsals { standbys: of(&Agreement::of(&session.ask().await)).into_iter().map(result).collect() })
+    Rehearsed { node: standby.name, finished, passed: problem.is_none(), problem }
 }
 
 impl Outcome for Rehearsals {

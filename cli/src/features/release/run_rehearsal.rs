@@ -18,7 +18,10 @@ use stead_deploy::servers::rehearsal::{Part, Rehearsal};
 use stead_deploy::servers::standby::{Found, Standby};
 use stead_node::features::release::rehearsal::{Order, UNIT};
 use stead_proto::cron;
+use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::{Aspect, Protocol};
+use stead_proto::features::release::JobFault;
+use stead_proto::roster::bounded_text;
 use stead_proto::site::Site;
 
 /// The standby's own database comes first, also when memory runs out.
@@ -42,15 +45,21 @@ pub(crate) struct RunRehearsalArgs {
 
 pub(crate) fn run(RunRehearsalArgs { directory }: &RunRehearsalArgs) -> Result<Exit, Failure> {
     let order = Order::read(directory).map_err(|error| Failure::Failed(error.to_string()))?;
-    let ended = block_on(rehearse(&order));
-    if let Err(why) = &ended {
-        Order::fail(directory, &why.to_string()).map_err(|error| Failure::Failed(error.to_string()))?;
+    let not_written = |error: stead_node::features::release::Error| Failure::Failed(error.to_string());
+    match block_on(rehearse(&order)) {
+        Ok(job_faults) => {
+            Order::pass(directory, &job_faults).map_err(not_written)?;
+            Ok(Exit::Ok)
+        }
+        Err(why) => {
+            Order::fail(directory, &why.to_string()).map_err(not_written)?;
+            Err(why)
+        }
     }
-    ended.map(|()| Exit::Ok)
 }
 
 /// The unit removes the sandbox when it ends.
-async fn rehearse(order: &Order) -> Result<(), Box<dyn Error>> {
+async fn rehearse(order: &Order) -> Result<Vec<JobFault>, Box<dyn Error>> {
     let (here, standby, bound) = (Host::local("it"), standby_of(&order.site), format!("BindsTo={UNIT}"));
     let found = standby.find(&here, &[&MODEST[..], &[&bound]].concat()).await?;
     let [needed_kb, free_kb] = found.needed_and_free_kb(&here).await?;
@@ -71,7 +80,28 @@ async fn rehearse(order: &Order) -> Result<(), Box<dyn Error>> {
             if failed.is_empty() { String::new() } else { format!(", and {} did not run", list(&failed)) };
         return Err(format!("{difference}{cause}").into());
     }
-    compare_certificates(&comparison).await
+    compare_certificates(&comparison).await?;
+    check_jobs(&order.site, &rehearsal).await
+}
+
+/// Pages work without their workers. So this watches those, and then stops them as a move would.
+async fn check_jobs(site: &Site, rehearsal: &Rehearsal<'_>) -> Result<Vec<JobFault>, Box<dyn Error>> {
+    let unsteady = rehearsal.unsteady().await?;
+    if !unsteady.is_empty() {
+        note(&lines_for_terminal(&rehearsal.logs().await?));
+    }
+    let label = |name: &String| {
+        let is_container = site.lasting_containers().any(|container| container == name);
+        bounded_text(&if is_container { format!("container {name}") } else { name.clone() })
+    };
+    let mut faults = Vec::from_iter(unsteady.iter().map(|name| JobFault::Failed(label(name))));
+    // The stores keep running, since a worker needs them to end its task.
+    let stores =
+        Vec::from_iter(site.files.values().filter_map(|spec| site.redis_of(spec)).map(JobTarget::name));
+    let is_worker = |unit: &&str| runs_always(unit) && !stores.contains(unit) && !unsteady.contains(*unit);
+    let killed = rehearsal.stop(&Vec::from_iter(site.job_units().filter(is_worker))).await?;
+    faults.extend(killed.iter().map(|unit| JobFault::Killed(label(unit))));
+    Ok(faults)
 }
 
 /// Fetches the holder's pages before and afterwards.
@@ -123,11 +153,14 @@ fn standby_of(site: &Site) -> Standby {
         standby.database_units.extend(installation.own_unit().map(String::from));
         standby.database_containers.extend(installation.bridged().map(|it| it.container.clone()));
     }
-    // A scheduled job has no part in a page.
-    let runs_always = |name: &&str| *name != cron::UNIT && !name.ends_with(".timer");
     let of_release = site.release.iter().flat_map(|release| &release.units).map(String::as_str);
-    standby.job_units = site.job_units().filter(runs_always).map(String::from).collect();
-    standby.other_units = of_release.filter(runs_always).map(String::from).collect();
+    standby.job_units = site.job_units().filter(|unit| runs_always(unit)).map(String::from).collect();
+    standby.other_units = of_release.filter(|unit| runs_always(unit)).map(String::from).collect();
     standby.containers = site.job_containers().map(String::from).collect();
     standby
+}
+
+/// A scheduled job has no part in a page.
+fn runs_always(unit: &str) -> bool {
+    unit != cron::UNIT && !unit.ends_with(".timer")
 }

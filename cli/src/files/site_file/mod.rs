@@ -93,6 +93,10 @@ impl SiteFile {
     /// # Errors
     /// All problems in the text.
     pub fn parse(file: &str, text: &str) -> Result<Self, Vec<Problem>> {
+        if text.len() > TEXT_BYTES_MAX {
+            let text = format!("the file is too large: {} bytes; the limit is {TEXT_BYTES_MAX}", text.len());
+            return Err(vec![Problem { file: file.into(), line: 1, key: String::new(), text }]);
+        }
         let document = Document::parse(file, text);
         let root = document.root();
         let mut site = Site::default();
@@ -137,6 +141,9 @@ impl SiteFile {
         }
         if let Some(table) = root.get("accounting").and_then(|value| value.table()) {
             site.accounting = Some(absence::section::read(&table));
+        }
+        if let Some(table) = root.get("away").and_then(|value| value.table()) {
+            site.away = absence::section::read_waivers(&table);
         }
         if let Some(table) = root.get("rebuild").and_then(|value| value.table()) {
             site.rebuild = rebuild::section::read(&table).map(Box::new);
@@ -185,12 +192,6 @@ impl SiteFile {
             .and_then(|value| value.table())
             .inspect(|table| tokens::read(table, &mut site))
             .is_some();
-        if text.len() > TEXT_BYTES_MAX {
-            root.complain(
-                "",
-                format!("the file is too large: {} bytes; the limit is {TEXT_BYTES_MAX}", text.len()),
-            );
-        }
         root.finish();
         let (mut problems, lines) = document.finish();
         problems.extend(site.check().into_iter().map(|error| to_problem(&lines, error)));
@@ -419,5 +420,22 @@ mod tests {
         let found = file.unknown_nodes(&[&b]);
         insta::assert_snapshot!(found[0].text, @"there is no node a; write one of: b");
         assert_eq!(found[0].line, 36);
+    }
+
+    #[test]
+    fn an_oversized_file_is_refused_before_it_is_parsed() {
+        let problems = SiteFile::parse("big.toml", &"[no TOML\n".repeat(10_000)).unwrap_err();
+        assert!(matches!(&problems[..], [only] if only.text.contains("too large")), "{}", problems.len());
+        let problems = SiteFile::load(Path::new("/dev/zero")).unwrap_err();
+        assert!(problems[0].text.contains("too large"), "{problems:?}");
+    }
+
+    #[test]
+    fn no_control_character_of_a_key_or_a_value_is_printed() {
+        let text = r#"[service."a\u001b[31mRED\nsite.toml is valid"]
+            check = { http = "\u001b[31m\u009b\r" }"#;
+        for problem in SiteFile::parse("esc.toml", text).unwrap_err() {
+            assert!(!problem.to_string().contains(char::is_control), "{problem:?}");
+        }
     }
 }

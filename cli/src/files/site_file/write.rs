@@ -30,6 +30,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.configuration.iter().map(|(name, spec)| configuration::section::write(name, spec)));
     sections.extend(site.release.as_deref().map(release::section::write));
     sections.extend(site.accounting.as_ref().map(absence::section::write));
+    sections.extend(absence::section::write_waivers(&site.away));
     sections.extend(site.rebuild.as_deref().map(rebuild::section::write));
     sections.extend(site.status.as_deref().map(status_page::section::write));
     sections.extend(site.abuse.as_deref().map(abuse::section::write));

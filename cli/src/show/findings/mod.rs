@@ -12,9 +12,11 @@ mod preparation;
 mod servers;
 mod setup;
 mod tokens;
+mod waivers;
 
 pub(crate) use facts::{APPLY, Evidence, Facts, PlannedAbsence, Until};
 pub(crate) use servers::after_isolation;
+pub(crate) use setup::protect_is_running;
 
 use crate::agreement::Agreement;
 use crate::features::{
@@ -60,7 +62,8 @@ pub(crate) fn all(agreement: &Agreement<'_>, mesh: &Mesh, evidence: &Evidence) -
         inspections: &evidence.inspections,
         absence: evidence.absence.as_ref(),
     };
-    let mut found: Vec<Finding> = SOURCES.iter().flat_map(|source| source(&facts)).collect();
+    let found = SOURCES.iter().flat_map(|source| source(&facts));
+    let mut found = Vec::from_iter(found.map(|finding| waivers::apply(&state.site, finding)));
     found.sort_by_key(|finding| (finding.severity, finding.kind));
     found.dedup();
     found

@@ -24,7 +24,15 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
     // It is no fault, because `stead protect` waits for a healthy mesh on its way.
     if is_being_protected(facts.state) {
-        found.push(Danger.finding(Kind::Setup, "`stead protect` has not finished.").remedy("Run it again."));
+        let remedy = "If it still runs, wait for it. Otherwise run it again.";
+        found.push(Danger.finding(Kind::Setup, "`stead protect` has not finished.").remedy(remedy));
     }
     found
+}
+
+/// For a `stead protect` that runs on this machine.
+pub(crate) fn protect_is_running(step: &str) -> Finding {
+    Danger
+        .finding(Kind::Setup, format!("`stead protect` is running. {step}."))
+        .remedy("Wait until it has ended.")
 }

@@ -19,6 +19,9 @@ pub struct Finding {
     pub remedy: Option<String>,
     /// When it happens, if that is known in advance.
     pub due_unix_ms: Option<u64>,
+    /// The entry of `waive` under `[away]` that accepts it. Absent if it cannot be waived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiver: Option<String>,
 }
 
 word_enums! {
@@ -122,6 +125,7 @@ impl Severity {
             text: terminal_safe(text.as_ref()),
             remedy: None,
             due_unix_ms: None,
+            waiver: None,
         }
     }
 
@@ -157,6 +161,23 @@ impl Finding {
 
     pub(crate) fn due(self, unix_ms: u64) -> Self {
         Self { due_unix_ms: Some(unix_ms), ..self }
+    }
+
+    /// The operator may accept it, by adding `label` to site.toml.
+    pub(crate) fn waivable_as(self, label: impl AsRef<str>) -> Self {
+        Self { waiver: Some(label.as_ref().into()), ..self }
+    }
+
+    /// An unfinished `stead deploy` is a fault.
+    pub(crate) fn is_of_unfinished_protect(&self) -> bool {
+        self.kind == FindingKind::Setup && self.severity == Severity::Danger
+    }
+
+    /// Whether it is worth telling while `stead protect` has not finished. The others are about what its next steps do.
+    pub(crate) fn matters_during_protect(&self) -> bool {
+        use FindingKind::{Endpoint, ErrorPage, Isolated, Quorum, Setup, Silent};
+        [Setup, Endpoint, ErrorPage, Quorum, Silent, Isolated].contains(&self.kind)
+            && self.severity.fails_away()
     }
 
     pub(crate) fn is_about(&self, subject: &str) -> bool {

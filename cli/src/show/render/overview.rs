@@ -5,13 +5,16 @@
 use super::mesh::{NO_ENDPOINTS, advice, headline, not_checked};
 use super::paint::{Paint, Tone};
 use crate::json::{
-    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesKind, FilesState, Mesh,
+    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesKind, FilesState, Finding, Mesh,
     PageState, RoutingState, ServiceState, Takeover,
 };
 use crate::words::{ago, list, span};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn overview(mesh: &Mesh, takeovers: &[Takeover], paint: Paint, now_unix_ms: u64) -> String {
+    if mesh.findings.iter().any(Finding::is_of_unfinished_protect) {
+        return during_protect(mesh, paint);
+    }
     let mut text = headline(mesh, paint);
     if !mesh.endpoints.is_empty() {
         let sites = mesh.endpoints.iter().map(|endpoint| site(mesh, endpoint, paint));
@@ -26,6 +29,17 @@ pub(crate) fn overview(mesh: &Mesh, takeovers: &[Takeover], paint: Paint, now_un
     }
     text.push_str(&advice(&mesh.advice));
     text.push_str(&not_checked(mesh, |finding| finding.text.clone()));
+    text + "\n`stead status --all` shows more.\n"
+}
+
+/// The mesh has only a part of the site so far, so it cannot tell what a takeover would lose.
+fn during_protect(mesh: &Mesh, paint: Paint) -> String {
+    let sites = mesh.endpoints.iter().map(|endpoint| site(mesh, endpoint, paint));
+    let findings = mesh.findings.iter().filter(|finding| finding.matters_during_protect());
+    let mut text = headline(mesh, paint);
+    text.push('\n');
+    text.push_str(&rows("site", sites.collect()));
+    text.push_str(&advice(&Vec::from_iter(findings.map(Finding::line))));
     text + "\n`stead status --all` shows more.\n"
 }
 

@@ -1,7 +1,6 @@
 //! Answers `stead away`: this server's disks and data, the tokens that it needs, and the certificates that it presents.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,6 @@ use stead_proto::id::NodeId;
 use stead_proto::roster::bounded_text;
 use stead_proto::site::{EndpointSpec, Site, TLS_PORTS};
 use stead_proto::state::State;
-use tokio::net::TcpStream;
 use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
@@ -20,6 +18,8 @@ use crate::features::absence::{accounting, disks, stores};
 use crate::features::certificates::Leaf;
 use crate::features::rebuild::secrets;
 use crate::features::{blocking, locks};
+use crate::service::EndpointPorts;
+use crate::service::find_listener::{Found, find};
 use crate::{dns, servers, service};
 
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(2);
@@ -40,9 +40,10 @@ pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Resu
     .await
 }
 
-/// The gate closes the public address on a standby, so this asks at the loopback address.
+/// The gate closes the public address on a standby, so this asks at the loopback address, or wherever else the application listens.
 async fn certificates(site: &Site) -> Vec<ServedCertificate> {
     let mut found = Vec::new();
+    let public_ports = EndpointPorts::of(site);
     let names = site.endpoints.values().flat_map(|spec| {
         let aliases = spec.aliases.iter().map(|alias| Some(alias.host.as_str()));
         [spec.host.as_deref()].into_iter().chain(aliases).map(move |host| (spec, host))
@@ -50,7 +51,10 @@ async fn certificates(site: &Site) -> Vec<ServedCertificate> {
     for (spec, host) in names.collect::<Vec<_>>() {
         let Some(port) = spec.ports.iter().find(|port| TLS_PORTS.contains(port)) else { continue };
         let handshake = async {
-            let stream = TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, *port))).await.ok()?;
+            let Ok(Found::Answers(stream, _)) = find(*port, &public_ports, service::dial::connect).await
+            else {
+                return None;
+            };
             let stream = service::tls::wrap(stream, host).await.ok()?;
             Leaf::parse(stream.get_ref().1.peer_certificates()?.first()?)
         };
@@ -133,7 +137,9 @@ fn for_new_servers(state: &State, me: NodeId) -> Vec<SecretFile> {
 
 /// Most services do not tell when a token expires, so the operator may add a line `expires = 2027-03-01` to its file.
 fn read(path: &str) -> SecretFile {
-    let text = std::fs::read_to_string(path).map(Zeroizing::new).map_err(|error| error.kind().to_string());
+    let text = crate::base::small_file::read_to_string(path)
+        .map(Zeroizing::new)
+        .map_err(|error| error.kind().to_string());
     let expiry = text.and_then(|text| {
         if text.trim_start_matches('\u{feff}').trim().is_empty() {
             return Err("the file is empty".into());

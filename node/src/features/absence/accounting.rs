@@ -13,6 +13,7 @@ use stead_proto::features::absence::accounting::{
     is_label_of_hosts, is_of_system,
 };
 use stead_proto::features::absence::stores::uncovered;
+use stead_proto::features::database::spec::Installation;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Observation;
 use stead_proto::roster::bounded_text;
@@ -64,19 +65,32 @@ pub(crate) async fn run(mut context: Context) {
     }
 }
 
-/// `None` if the site has no `[accounting]`, or if Docker or systemd does not answer.
+/// `None` if Docker or systemd does not answer.
+///
+/// A site without `[accounting]` is searched only for directories. Its operator sets up units, containers and names on each server
+/// himself, but data that nothing copies is lost all the same.
 pub(crate) async fn look(me: NodeId, state: Arc<State>) -> Option<Vec<Part>> {
-    let accounting = state.site.accounting.clone()?;
     let Some(name) = state.members.get(&me).filter(|member| member.role.serves()).map(|it| it.name.clone())
     else {
         return Some(Vec::new());
     };
-    let (containers, units) = (Running::all().await.ok()?, active_units().await?);
+    let has_accounting = state.site.accounting.is_some();
+    let containers = Running::all().await.ok()?;
+    let units = match active_units().await {
+        Some(units) => units,
+        None if has_accounting => return None,
+        // Such a site needs no systemd.
+        None => Vec::new(),
+    };
     let find = move || {
         let mut parts = find(&Root::of_this_server(), &state.site, &containers, &units);
-        let stores = stores::of_this_server(&state, me);
-        parts.extend(uncovered(&stores, &state.site, &name).into_iter().filter_map(Part::of_store));
-        parts.into_iter().filter(|part| !accounting.leaves_out(&part.label())).take(PARTS_MAX).collect()
+        if has_accounting {
+            let stores = stores::of_this_server(&state, me);
+            parts.extend(uncovered(&stores, &state.site, &name).into_iter().filter_map(Part::of_store));
+        } else {
+            parts.retain(|part| matches!(part, Part::Path(_)));
+        }
+        parts.into_iter().filter(|part| !state.site.does_without(&part.label())).take(PARTS_MAX).collect()
     };
     tokio::task::spawn_blocking(find).await.ok()
 }
@@ -105,8 +119,10 @@ fn find(root: &Root, site: &Site, containers: &[Running], units: &[String]) -> B
     let databases = containers.iter().filter(|container| site.has_database_in(container.name()));
     let of_databases =
         databases.flat_map(Running::mounts).flat_map(|path| [path.into(), format!("{path}.stead")]);
-    let left_out = site.accounting.iter().flat_map(|accounting| accounting.leave_out.iter().cloned());
-    let known = Vec::from_iter(site.copied_paths().map(String::from).chain(of_databases).chain(left_out));
+    let mut known = Vec::from_iter(site.copied_paths().map(String::from).chain(of_databases));
+    known.extend(written_by_stead(site).cloned());
+    known.extend(site.accounting.iter().flat_map(|accounting| &accounting.leave_out).cloned());
+    known.extend(site.away.items.iter().cloned());
     let unknown =
         [unknown_directories(root, &known), unknown_hidden_directories(root, &known, units)].concat();
     parts.extend(unknown.iter().map(|path| Part::Path(bounded_text(path))));
@@ -121,6 +137,20 @@ fn find(root: &Root, site: &Site, containers: &[Running], units: &[String]) -> B
     );
     parts.retain(|part| !site.covers(part));
     parts
+}
+
+/// The directories that the agent of each server fills itself.
+fn written_by_stead(site: &Site) -> impl Iterator<Item = &String> {
+    let of_databases = site.databases.values().filter_map(|spec| match &spec.installation {
+        Installation::Directory { data, .. } => Some(data),
+        Installation::Unit(_)
+        | Installation::Container(_)
+        | Installation::MySql
+        | Installation::Bridged(_) => None,
+    });
+    let of_configuration = site.configuration.values().filter_map(|spec| spec.path.as_ref());
+    let of_certificates = site.certificates.values().filter_map(|spec| spec.directory.as_ref());
+    of_databases.chain(of_configuration).chain(of_certificates)
 }
 
 /// Each connection to a socket with `Accept=yes` has a unit, which has no file of its own.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use stead_proto::admin::Status;
-use stead_proto::features::release::RehearsalSeen;
+use stead_proto::features::release::{JobFault, RehearsalSeen};
 use stead_proto::id::Digest;
 use stead_proto::mesh::Observation;
 use stead_proto::report::Report;
@@ -32,6 +32,7 @@ const SANDBOX_DIRECTORY: &str = "/var/lib/stead-rehearsal";
 const SEEN: &str = "rehearsals";
 const ORDER: &str = "rehearsal";
 const FAILURE: &str = "rehearsal-failure";
+const JOB_FAULTS: &str = "rehearsal-job-faults";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const RUN_WITHIN: Duration = Duration::from_secs(3 * 3_600);
 /// For a standby on which something keeps changing the release.
@@ -63,6 +64,14 @@ impl Order {
     pub fn fail(directory: &Path, why: &str) -> Result<(), Error> {
         Store(directory.into()).write(FAILURE, &why)
     }
+
+    /// Tells the agent that the pages have worked, and what has gone wrong beside them.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn pass(directory: &Path, job_faults: &[JobFault]) -> Result<(), Error> {
+        Store(directory.into()).write(JOB_FAULTS, &job_faults)
+    }
 }
 
 pub(super) async fn run(server: &Server) {
@@ -82,16 +91,16 @@ pub(super) async fn run(server: &Server) {
         let result = server.rehearse(&status, patience_ms).await;
         let is_same = server.scans.fresh().await.is_ok_and(|scan| scan.fingerprint == fingerprint);
         let Some(result) = result.filter(|_| is_same) else { continue };
-        let failure = result.err().map(|error| bounded_text(&error.to_string()));
-        match &failure {
-            Some(why) => {
+        let result = result.map_err(|error| bounded_text(&error.to_string()));
+        match &result {
+            Err(why) => {
                 tracing::warn!(event = %log_events::REHEARSAL_FAILED, %why, "the site would not work on this server")
             }
-            None => {
-                tracing::info!(event = %log_events::REHEARSAL_PASSED, took_ms = begun.elapsed().as_millis(), "passed a rehearsal")
+            Ok(job_faults) => {
+                tracing::info!(event = %log_events::REHEARSAL_PASSED, took_ms = begun.elapsed().as_millis(), ?job_faults, "passed a rehearsal")
             }
         }
-        seen.record(fingerprint, clock::unix_ms(), failure);
+        seen.record(fingerprint, clock::unix_ms(), result);
         (seen.answered, ended) = (status.state.releases.rehearse, Some(Instant::now()));
         // A result that is lost costs one more rehearsal.
         let _ = server.store.write(SEEN, &seen);
@@ -125,7 +134,7 @@ impl Server {
     }
 
     /// `None` if it was called off.
-    async fn rehearse(&self, status: &Status, patience_ms: u32) -> Option<Result<(), Error>> {
+    async fn rehearse(&self, status: &Status, patience_ms: u32) -> Option<Result<Vec<JobFault>, Error>> {
         let (state, holder) = (&status.state, holder_in(status)?.from);
         let holder_address = state.signed_addresses(holder).into_iter().next()?;
         let order =
@@ -166,8 +175,9 @@ fn holder_in(status: &Status) -> Option<&Report> {
     status.fresh_reports().into_iter().find(|report| report.from == holder)
 }
 
-async fn start(store: &Store, order: &Order) -> Result<(), Error> {
+async fn start(store: &Store, order: &Order) -> Result<Vec<JobFault>, Error> {
     store.remove(FAILURE)?;
+    store.remove(JOB_FAULTS)?;
     store.write(ORDER, order)?;
     let mut command = Command::new("systemd-run");
     command.args(["--wait", "--quiet", "--collect", "--unit", UNIT, "--description=Rehearse the site"]);
@@ -179,6 +189,8 @@ async fn start(store: &Store, order: &Order) -> Result<(), Error> {
         "Nice=10",
         "CPUWeight=10",
         "IOWeight=10",
+        // This unit writes the copy, and each commit of a visitor waits for the same disk. A weight alone needs BFQ or io.cost.
+        "IOWriteBandwidthMax=/var/lib 40M",
         "KillSignal=SIGKILL",
         "TimeoutStopSec=1h",
         &tidy,
@@ -187,7 +199,9 @@ async fn start(store: &Store, order: &Order) -> Result<(), Error> {
         command.args(["--property", property]);
     }
     command.arg(program::own_path().map_err(Error::at("/proc/self/exe"))?).arg("run-rehearsal").arg(&store.0);
-    let Err(error) = program::output_of(&mut command, 2 * RUN_WITHIN).await else { return Ok(()) };
+    let Err(error) = program::output_of(&mut command, 2 * RUN_WITHIN).await else {
+        return store.read(JOB_FAULTS)?.ok_or_else(|| Error::Told("it has ended without a result".into()));
+    };
     let unexplained =
         || format!("it was killed, or has taken too long. See `journalctl -u stead-rehearse`. {error}");
     Err(Error::Told(

@@ -7,7 +7,8 @@
 //! | `saved-images` | the blob that this server has made of each image, by name and ID |
 //! | `networks` | those of Docker that a standby makes again after a prune |
 //! | `change` | since when this server differs from the release of its last sync |
-//! | `rehearsals`, `rehearsal`, `rehearsal-failure` | the last result, and the order and the failure of the last rehearsal |
+//! | `rehearsals` | the last result |
+//! | `rehearsal`, `rehearsal-failure`, `rehearsal-job-faults` | the order of the last rehearsal, and what it has found |
 //! | `installation`, `journal` | exist while a release is installed and tested |
 //! | `staging/replaced` | what the last sync has replaced, under its whole path |
 //!

@@ -370,6 +370,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 21, to: "BackupSeen", name: "proven_of" },
     Added { version: 21, to: "Ledger", name: "others" },
     Added { version: 21, to: "Read", name: "part" },
+    Added { version: 22, to: "Site", name: "away" },
+    Added { version: 22, to: "Rehearsed", name: "job_faults" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

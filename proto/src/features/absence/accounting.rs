@@ -74,9 +74,7 @@ impl Part {
 impl Accounting {
     #[must_use]
     pub fn leaves_out(&self, label: &str) -> bool {
-        self.leave_out
-            .iter()
-            .any(|named| named == label || (named.starts_with('/') && is_within(label, named)))
+        super::waivers::names(&self.leave_out, label)
     }
 
     pub(crate) fn check(&self, report_error: &mut impl FnMut(String, String)) {

@@ -6,6 +6,7 @@ pub(crate) mod observed;
 pub(crate) mod planner;
 mod state;
 pub mod stores;
+pub mod waivers;
 
 use crate::id::Name;
 use serde::{Deserialize, Serialize};

@@ -217,6 +217,18 @@ pub struct Rehearsed {
     pub failure: Option<String>,
     /// In a row, with this release.
     pub failures: u8,
+    /// What has gone wrong beside pages that worked. `None` unless that was checked.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub job_faults: Option<Vec<JobFault>>,
+}
+
+/// Each has the name of a unit, or `container NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobFault {
+    /// It did not start, or did not keep running.
+    Failed(String),
+    /// It did not stop within its time. A move would wait that long, and then cut its work off.
+    Killed(String),
 }
 
 /// One server's release beside that of another, or beside itself.

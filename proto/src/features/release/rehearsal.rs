@@ -2,15 +2,18 @@
 //!
 //! **Invariant.** A result counts only for the release with which it was made, and for a week.
 
-use super::{RehearsalSeen, Rehearsed};
+use super::{JobFault, RehearsalSeen, Rehearsed};
 use crate::command::Outcome;
 use crate::id::{Digest, NodeId};
 use crate::limits::DAY_MS;
 use crate::reason::{Reason, Refusal};
 use crate::report::Report;
 use crate::state::State;
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
+use core::fmt;
 
+/// That a report names. The others show once these are mended.
+const JOB_FAULTS_MAX: usize = 8;
 const EVERY_MS: u64 = 6 * DAY_MS;
 const COUNTS_FOR_MS: u64 = 7 * DAY_MS;
 /// The pause after a failure. It grows fourfold with each further one.
@@ -31,6 +34,25 @@ pub enum Verdict {
     Due,
 }
 
+impl JobFault {
+    /// By which the operator waives it.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        match self {
+            Self::Failed(label) | Self::Killed(label) => label,
+        }
+    }
+}
+
+impl fmt::Display for JobFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(label) => write!(f, "{label} did not keep running"),
+            Self::Killed(label) => write!(f, "{label} did not stop in time, and was killed"),
+        }
+    }
+}
+
 impl RehearsalSeen {
     #[must_use]
     pub fn is_due(&self, state: &State, fingerprint: Digest, unix_ms: u64) -> bool {
@@ -38,8 +60,9 @@ impl RehearsalSeen {
             Some(earlier) => RETRY_MS << (2 * earlier.min(GROWS_TIMES_MAX)),
             None => EVERY_MS,
         };
-        self.is_requested(state)
-            || self.of(fingerprint).is_none_or(|last| unix_ms.abs_diff(last.unix_ms) >= pause_ms(last))
+        let Some(last) = self.of(fingerprint) else { return true };
+        let has_skipped_jobs = last.failure.is_none() && last.job_faults.is_none();
+        self.is_requested(state) || has_skipped_jobs || unix_ms.abs_diff(last.unix_ms) >= pause_ms(last)
     }
 
     #[must_use]
@@ -58,10 +81,21 @@ impl RehearsalSeen {
             .map_or(most, |ms| ms.saturating_mul(PATIENCE_PER_MOVE).clamp(least, most))
     }
 
-    pub fn record(&mut self, fingerprint: Digest, unix_ms: u64, failure: Option<String>) {
-        let earlier = self.of(fingerprint).map_or(0, |last| last.failures);
-        let failures = if failure.is_some() { earlier.saturating_add(1) } else { 0 };
-        self.last = Some(Rehearsed { fingerprint, unix_ms, failure, failures });
+    /// `result` has the faults of the jobs if the pages have worked, and otherwise why they have not.
+    pub fn record(&mut self, fingerprint: Digest, unix_ms: u64, result: Result<Vec<JobFault>, String>) {
+        let earlier_failures = self.of(fingerprint).map_or(0, |last| last.failures);
+        let mut last = Rehearsed { fingerprint, unix_ms, failure: None, failures: 0, job_faults: None };
+        match result {
+            Ok(mut faults) => {
+                faults.truncate(JOB_FAULTS_MAX);
+                last.job_faults = Some(faults);
+            }
+            Err(why) => {
+                last.failure = Some(why);
+                last.failures = earlier_failures.saturating_add(1);
+            }
+        }
+        self.last = Some(last);
     }
 
     fn of(&self, fingerprint: Digest) -> Option<&Rehearsed> {

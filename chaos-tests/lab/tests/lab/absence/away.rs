@@ -45,6 +45,7 @@ fn the_hidden_problem_is_found_in_each_of_ten_meshes() {
         mesh.until_joined(&[0, 1, 2]).unwrap();
         let (_recipients, ip) = (Recipients::start(&mut mesh, "ok"), mesh.stage.lab.ip4(LabHost::Visitor));
         add_to_site(&mesh, &format!("[notify.me]\nwebhook = 'http://{ip}:{HOOK_PORT}/'"));
+        add_to_site(&mesh, "[away]\nwaive = ['release']");
         let (endpoint, to) = (mesh.endpoint().unwrap(), mesh.stage.players[2].id);
         mesh.commit(0, &Act::Move { endpoint, to }).unwrap();
         until_away(&mesh, "off", |code, away| code == 0 && away["ready"] == true);
@@ -70,7 +71,9 @@ fn expect(mesh: &TestMesh, check: &str, text: &str) {
 fn until_away(mesh: &TestMesh, registry: &str, is_wanted: impl Fn(i32, &Value) -> bool) -> Value {
     let end = std::time::Instant::now() + WITHIN;
     loop {
-        let told = mesh.ask(&["away", "3w", "--rdap", registry, "--json"]).unwrap().told().unwrap();
+        // The servers of the lab see the files of this machine.
+        let words = ["away", "3w", "--allow-uncovered-data", "--rdap", registry, "--json"];
+        let told = mesh.ask(&words).unwrap().told().unwrap();
         let away: Value = serde_json::from_str(&told.text[told.text.find('{').unwrap()..]).unwrap();
         if away["kind"] == "away" && is_wanted(told.code.unwrap(), &away) {
             return away;

@@ -7,10 +7,12 @@
 //!
 //! Deliberately absent: undoing one step. `stead unprotect` undoes all at once, by what it finds, and so also a step that is half done.
 
+mod running;
 mod stages;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use running::Running;
 pub(crate) use stages::Stage;
 
 use crate::exit::Failure;
@@ -74,6 +76,13 @@ impl Goal {
 }
 
 impl Step {
+    /// With its number among the steps of `goal`.
+    pub(crate) fn title(self, goal: Goal) -> String {
+        let all = goal.steps();
+        let number = all.iter().take_while(|other| **other != self).count() + 1;
+        format!("Step {number} of {}: {}", all.len(), self.describe())
+    }
+
     const fn describe(self) -> &'static str {
         match self {
             Self::Install => "Install stead beside the running site",
@@ -111,10 +120,8 @@ pub(crate) async fn take(
     progress: Progress,
     mut run: impl AsyncFnMut(Step) -> Result<Then, Failure>,
 ) -> Result<Then, Failure> {
-    let all = progress.goal.steps();
     for step in steps.into_iter().filter(|step| !step.is_done(progress)) {
-        let number = all.iter().take_while(|other| **other != step).count() + 1;
-        note(&format!("\nStep {number} of {}: {}", all.len(), step.describe()));
+        note(&format!("\n{}", step.title(progress.goal)));
         if run(step).await? == Then::Wait {
             return Ok(Then::Wait);
         }
