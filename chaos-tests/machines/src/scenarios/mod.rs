@@ -313,6 +313,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         cases::SHOP_BEHIND_NGINX_IMAGES,
         protect::rehearsed::play,
     ),
+    on_trixie(
+        "protect-busy",
+        "A gallery with constant uploads passes its rehearsals; workers that fail or hang there make `stead away` say no",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::busy::play,
+    ),
     // The longest of its group comes first.
     on_trixie(
         "life-deployments",

@@ -1,6 +1,7 @@
 //! `stead protect` puts one running server on two, without a change of the operator's files. Then that server loses power.
 
 pub(super) mod browsers;
+pub(super) mod busy;
 pub(super) mod cases;
 pub(super) mod certbot;
 pub(super) mod docker_run;
