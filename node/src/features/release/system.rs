@@ -182,6 +182,11 @@ async fn output_of<'a>(
     words: impl IntoIterator<Item = &'a str>,
     within: Duration,
 ) -> Result<String, Error> {
+    if name == "docker" {
+        let stopped =
+            |error: std::io::Error| Error::Program { program: name.into(), complaint: error.to_string() };
+        crate::host::docker::ensure_not_stopped().await.map_err(stopped)?;
+    }
     let mut command = Command::new(name);
     command
         .args(words)

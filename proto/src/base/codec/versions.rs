@@ -372,6 +372,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 21, to: "Read", name: "part" },
     Added { version: 22, to: "Site", name: "away" },
     Added { version: 22, to: "Rehearsed", name: "job_faults" },
+    Added { version: 22, to: "UpkeepSeen", name: "failed_in_move" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
