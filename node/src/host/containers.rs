@@ -43,6 +43,8 @@ struct State {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Config {
+    #[serde(default)]
+    image: String,
     labels: Option<BTreeMap<String, String>>,
 }
 
@@ -143,9 +145,44 @@ impl Inspected {
 
     /// Whether `unless-stopped` would start it again. Docker's API does not tell, so the answer comes from its own file.
     pub(crate) fn has_failed(&self) -> bool {
-        let stored: Option<Value> = read_json(&self.hostname_path.with_file_name("config.v2.json"));
-        let by_hand = stored.and_then(|stored| stored.get("HasBeenManuallyStopped")?.as_bool());
-        self.state.status == "exited" && !by_hand.unwrap_or(CODES_OF_STOP.contains(&self.state.exit_code))
+        let by_hand = self.is_stopped_by_hand().unwrap_or(CODES_OF_STOP.contains(&self.state.exit_code));
+        self.state.status == "exited" && !by_hand
+    }
+
+    /// What went wrong at its last end, as a clause. Docker kills so many programs for ignoring SIGTERM that this does not count.
+    pub(crate) fn failure(&self) -> Option<String> {
+        /// After SIGINT and SIGQUIT, which some images name as their signal to stop.
+        const CODES_OF_OTHER_SIGNALS: [i64; 2] = [130, 131];
+        let code = self.state.exit_code;
+        let is_of_stop = CODES_OF_STOP.contains(&code) || CODES_OF_OTHER_SIGNALS.contains(&code);
+        let has_ended_well = code == 0 || (is_of_stop && !self.has_failed());
+        (!has_ended_well).then(|| format!("failed (exit code {code})"))
+    }
+
+    /// Whether somebody has told it to stop, and it has not ended yet.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.state.running && self.is_stopped_by_hand() == Some(true)
+    }
+
+    fn is_stopped_by_hand(&self) -> Option<bool> {
+        let stored: Value = read_json(&self.hostname_path.with_file_name("config.v2.json"))?;
+        stored.get("HasBeenManuallyStopped")?.as_bool()
+    }
+
+    pub(crate) fn image(&self) -> &str {
+        &self.config.image
+    }
+
+    /// Whether its Compose file names anything that it needs.
+    pub(crate) fn has_dependencies(&self) -> bool {
+        !self.label("depends_on").is_empty()
+    }
+
+    pub(crate) fn depends_on(&self, other: &Self) -> bool {
+        let is_other = |dependency: &str| dependency.split(':').next() == Some(other.label("service"));
+        self.has_dependencies()
+            && self.label("project") == other.label("project")
+            && self.label("depends_on").split(',').any(is_other)
     }
 
     pub(crate) fn publishes_ports(&self) -> bool {

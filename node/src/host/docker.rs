@@ -1,5 +1,7 @@
 //! Asks Docker about a container, or has it make, start or stop one. Visitors may be waiting, so this uses Docker's socket where there is one:
 //! the program `docker` needs longer to start than the answer takes.
+//!
+//! **Invariant.** A Docker that somebody has stopped is not asked. systemd would start it again for any connection to its socket.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,18 +9,47 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use serde_json::Value;
+use stead_proto::features::placement::WAIT_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::docker_events::Events;
+use super::recent::Freshness;
+use super::units::Unit;
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 const HEADERS_MAX: usize = 32;
+
+/// Whether somebody has stopped Docker, or is stopping it, and no longer ago than anybody's work is waited for.
+pub(crate) async fn is_stopped() -> bool {
+    /// The questions about all containers come together.
+    const ANSWER_KEPT_FOR: Duration = Duration::from_millis(100);
+    static LAST: tokio::sync::Mutex<Option<(Instant, bool)>> = tokio::sync::Mutex::const_new(None);
+    let mut last = LAST.lock().await;
+    if let Some((_, is_stopped)) = last.filter(|(at, _)| at.elapsed() < ANSWER_KEPT_FOR) {
+        return is_stopped;
+    }
+    let is_recent = |age: Duration| age < Duration::from_millis(WAIT_MAX.as_ms());
+    let unit = Unit::of("docker.service", Freshness::New).await;
+    let is_stopped =
+        unit.is_ok_and(|unit| unit.is_stopped_in_order() && unit.deactivated_for().is_some_and(is_recent));
+    *last = Some((Instant::now(), is_stopped));
+    is_stopped
+}
+
+/// For those who run the program `docker`.
+pub(crate) async fn ensure_not_stopped() -> io::Result<()> {
+    if is_stopped().await {
+        let text = "somebody has stopped Docker. Start it with `systemctl start docker`";
+        return Err(io::Error::new(io::ErrorKind::NotConnected, text));
+    }
+    Ok(())
+}
 
 /// Returns JSON.
 pub(crate) async fn inspect(container: &str) -> io::Result<String> {
@@ -32,6 +63,10 @@ pub(crate) async fn inspect(container: &str) -> io::Result<String> {
 pub(super) async fn changes() -> Option<u64> {
     static EVENTS: Mutex<Events> = Mutex::new(Events::new());
     let socket = socket_for("").await?;
+    let is_subscribed = EVENTS.lock().ok()?.is_subscribed();
+    if !is_subscribed && is_stopped().await {
+        return None;
+    }
     EVENTS.lock().ok()?.count(socket)
 }
 
@@ -122,6 +157,7 @@ async fn request_within(
     json: &str,
     deadline: Duration,
 ) -> io::Result<String> {
+    ensure_not_stopped().await?;
     let mut answer = Vec::new();
     let exchange = async {
         let mut stream = UnixStream::connect(socket).await?;

@@ -34,6 +34,11 @@ impl Events {
         Self { subscription: None, count: 0 }
     }
 
+    /// If not, the next [`Self::count`] connects to Docker.
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscription.as_ref().is_some_and(|subscription| !subscription.task.is_finished())
+    }
+
     /// A number that rises with each change. `None` while changes could go unnoticed. It never blocks.
     pub(super) fn count(&mut self, socket: &Path) -> Option<u64> {
         if let Some(subscription) = self.subscription.as_ref().filter(|it| !it.task.is_finished()) {

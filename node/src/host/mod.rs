@@ -4,11 +4,13 @@ pub(crate) mod containers;
 pub(crate) mod docker;
 mod docker_events;
 pub(crate) mod inspection;
+pub(crate) mod listeners;
 pub(crate) mod logins;
 pub(crate) mod recent;
 pub(crate) mod root;
 pub(crate) mod scheduled;
 pub(crate) mod sshd_journal;
+pub(crate) mod stops;
 pub(crate) mod units;
 pub(crate) mod work;
 

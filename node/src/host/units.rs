@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use rustix::time::{ClockId, clock_gettime};
 use tokio::process::Command;
 
 use super::recent::{Freshness, Recent};
@@ -27,6 +28,11 @@ enum Origin {
 impl Unit {
     pub(crate) async fn of(name: &str, freshness: Freshness) -> io::Result<Self> {
         Self::look(name, freshness, Origin::File).await
+    }
+
+    #[cfg(test)]
+    pub(crate) fn from_text(shown: &str) -> Self {
+        Self(shown.into())
     }
 
     /// For a service of `systemd-run`. systemd writes an error to its journal at each question about one that has ended.
@@ -89,6 +95,59 @@ impl Unit {
         self.property("Unit")
     }
 
+    /// The units after which it starts.
+    pub(crate) fn predecessors(&self) -> impl Iterator<Item = &str> {
+        self.property("After").unwrap_or_default().split_whitespace()
+    }
+
+    pub(crate) fn cgroup(&self) -> Option<&str> {
+        self.property("ControlGroup")
+    }
+
+    /// Whether it has ended well, or has been told to stop, however that has gone.
+    pub(crate) fn is_stopped_in_order(&self) -> bool {
+        match self.state() {
+            "inactive" => true,
+            "deactivating" | "failed" => self.was_told_to_stop(),
+            _ => false,
+        }
+    }
+
+    /// After an order, a unit ceases to be active while its program still runs. After a crash, the program ends first.
+    pub(crate) fn was_told_to_stop(&self) -> bool {
+        let started = self.microseconds("ExecMainStartTimestampMonotonic");
+        let exited = self.microseconds("ExecMainExitTimestampMonotonic");
+        let deactivated = self.microseconds("ActiveExitTimestampMonotonic");
+        let is_ended_by_systemd = matches!(self.property("Result"), Some("watchdog" | "oom-kill"));
+        started < deactivated && (exited == 0 || deactivated < exited) && !is_ended_by_systemd
+    }
+
+    /// For how long it has not been active. `None` if it has not been so since the boot.
+    pub(crate) fn deactivated_for(&self) -> Option<Duration> {
+        let now: Duration = clock_gettime(ClockId::Monotonic).try_into().ok()?;
+        let at = Some(self.microseconds("ActiveExitTimestampMonotonic")).filter(|at| *at > 0)?;
+        Some(now.saturating_sub(Duration::from_micros(at)))
+    }
+
+    /// What went wrong at its last end, as a clause. Many programs report the signal that has stopped them.
+    pub(crate) fn failure(&self) -> Option<String> {
+        const SIGKILL: &str = "9";
+        let status = self.property("ExecMainStatus").unwrap_or_default();
+        match (self.property("Result")?, status) {
+            ("success" | "exec-condition", _)
+            | ("signal", "1" | "2" | "15")
+            | ("exit-code", "130" | "143") => None,
+            ("timeout", _) | ("signal", SIGKILL) if self.was_told_to_stop() => {
+                Some("did not stop in time, and was killed".into())
+            }
+            (result, _) => Some(format!("failed ({result}, status {status})")),
+        }
+    }
+
+    fn microseconds(&self, key: &str) -> u64 {
+        self.property(key).and_then(|value| value.parse().ok()).unwrap_or_default()
+    }
+
     /// Whether it stays in its state until that link changes.
     fn changes_with(&self, link: Option<&Path>, origin: Origin) -> bool {
         match link {
@@ -105,7 +164,9 @@ impl Unit {
 
 /// An empty line separates two units.
 async fn show(names: impl IntoIterator<Item = &str>) -> io::Result<String> {
-    let words = ["show", "--property=LoadState,ActiveState,InvocationID,Unit", "--"];
+    const PROPERTIES: &str = "--property=LoadState,ActiveState,InvocationID,Unit,After,ControlGroup,Result,ExecMainStatus,\
+        ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,ActiveExitTimestampMonotonic";
+    let words = ["show", PROPERTIES, "--"];
     program::output_of(Command::new("systemctl").args(words).args(names), ANSWER_WITHIN).await
 }
 
@@ -130,6 +191,38 @@ mod tests {
             let unit = Unit(format!("LoadState={load}\nActiveState={state}\nInvocationID=1f\n"));
             assert_eq!(unit.changes_with(link.map(Path::new), Origin::File), is_kept, "{unit:?} {link:?}");
         }
+    }
+
+    /// Its program started at 10.
+    fn ended(state: &str, result: &str, status: u8, deactivated: u8, exited: u8) -> Unit {
+        Unit(format!(
+            "ActiveState={state}\nResult={result}\nExecMainStatus={status}\nExecMainStartTimestampMonotonic=10\n\
+             ActiveExitTimestampMonotonic={deactivated}\nExecMainExitTimestampMonotonic={exited}\n"
+        ))
+    }
+
+    #[test]
+    fn a_stop_is_told_from_a_crash_also_if_the_unit_ends_as_failed() {
+        for (unit, is_stopped) in [
+            (ended("inactive", "success", 0, 20, 21), true),
+            (ended("deactivating", "success", 0, 20, 0), true),
+            (ended("failed", "exit-code", 143, 20, 21), true),
+            (ended("failed", "timeout", 9, 20, 90), true),
+            (ended("failed", "signal", 9, 21, 20), false),
+            (ended("deactivating", "signal", 11, 21, 20), false),
+            (ended("failed", "watchdog", 6, 20, 21), false),
+            // A start that has failed, after an earlier stop.
+            (ended("failed", "exit-code", 1, 5, 11), false),
+        ] {
+            assert_eq!(unit.is_stopped_in_order(), is_stopped, "{unit:?}");
+        }
+    }
+
+    #[test]
+    fn an_end_by_sigterm_is_no_failure_and_one_by_sigkill_is() {
+        assert_eq!(ended("failed", "exit-code", 143, 20, 21).failure(), None);
+        assert!(ended("failed", "timeout", 9, 20, 90).failure().unwrap().contains("killed"));
+        assert_eq!(ended("failed", "exit-code", 1, 5, 11).failure().unwrap(), "failed (exit-code, status 1)");
     }
 
     #[test]

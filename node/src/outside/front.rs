@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use stead_proto::health::Probed;
 use stead_proto::outside::{Front, Question};
 use stead_proto::service::StatusRange;
+use stead_proto::site::answers::{Head, UNAVAILABLE};
 use tokio::net::TcpStream;
 
 use super::certificate;
@@ -34,6 +35,11 @@ async fn page(stream: TcpStream, path: &str, host: Option<&str>, expect: StatusR
     };
     if !answer.contains(&b'\n') {
         return Front::Nothing;
+    }
+    // Only the holder can tell whether such an answer is meant, and it counts only while the holder calls itself healthy.
+    let is_chosen = |status| status == UNAVAILABLE || Head { status, has_retry_after: false }.is_refusal();
+    if http::status(&answer).is_some_and(is_chosen) {
+        return Front::AsExpected;
     }
     match http::evaluate(&answer, expect) {
         Probed::Ok => Front::AsExpected,

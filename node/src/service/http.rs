@@ -1,4 +1,4 @@
-//! One GET over HTTP/1.1 on a fresh connection, of which only the status is read.
+//! One GET over HTTP/1.1 on a fresh connection, of which little more than the status is read.
 //!
 //! **Invariant.** What the application sends costs at most [`LINES_MAX`] lines of [`LINE_BYTES_MAX`] and no parsing beyond
 //! their beginning. Time is bounded by the caller.
@@ -6,6 +6,7 @@
 use std::io;
 use stead_proto::health::Probed;
 use stead_proto::service::StatusRange;
+use stead_proto::site::answers::{Head, UNAVAILABLE};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -26,18 +27,55 @@ pub(crate) fn request(path: &str, host: Option<&str>) -> String {
     )
 }
 
+/// That of a page that no site has, and so no cache.
+pub(crate) fn stray_path() -> String {
+    format!("/stead-check-{:016x}", crate::base::random::number())
+}
+
 /// Sends `request` and returns the final status line, which may be incomplete.
 pub(crate) async fn status_line(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &str,
 ) -> io::Result<Vec<u8>> {
+    exchange(&mut BufReader::with_capacity(READ_BYTES, stream), request).await
+}
+
+/// The same, but reads on where the meaning of the status depends on a header. Without a status, it says what came instead.
+pub(super) async fn head(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &str,
+) -> io::Result<Result<Head, Probed>> {
     let mut stream = BufReader::with_capacity(READ_BYTES, stream);
+    let line = exchange(&mut stream, request).await?;
+    let Some(status) = status(&line) else { return Ok(Err(evaluate(&line, StatusRange::default()))) };
+    let has_retry_after = status == UNAVAILABLE && has_retry_after(&mut stream).await;
+    Ok(Ok(Head { status, has_retry_after }))
+}
+
+async fn has_retry_after(stream: &mut BufReader<impl AsyncRead + Unpin>) -> bool {
+    for _ in 0..LINES_MAX {
+        let mut line = Vec::new();
+        let read = (&mut *stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
+        if read.is_err() || line.trim_ascii().is_empty() {
+            return false;
+        }
+        if line.to_ascii_lowercase().starts_with(b"retry-after:") {
+            return true;
+        }
+    }
+    false
+}
+
+async fn exchange(
+    stream: &mut BufReader<impl AsyncRead + AsyncWrite + Unpin>,
+    request: &str,
+) -> io::Result<Vec<u8>> {
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
     let mut is_interim = false;
     for _ in 0..LINES_MAX {
         let mut line = Vec::new();
-        (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
+        (&mut *stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
         let is_blank = line.trim_ascii().is_empty();
         if line.is_empty() || !(is_interim || is_blank || status(&line).is_some_and(is_interim_status)) {
             return Ok(line);
@@ -54,13 +92,19 @@ pub(crate) fn evaluate(line: &[u8], expect: StatusRange) -> Probed {
         return Probed::Bad("closed the connection without an answer".into());
     }
     match status(line) {
-        Some(status) if expect.contains(status) => Probed::Ok,
-        Some(status) => Probed::Bad(format!("status {status}, expected {} to {}", expect.from, expect.to)),
+        Some(status) => evaluate_status(status, expect),
         None if line.first() == Some(&TLS_ALERT) => {
             Probed::Bad("the application speaks TLS: write https:// in its check".into())
         }
         None => Probed::Bad("the answer is not HTTP: is this the right port?".into()),
     }
+}
+
+pub(super) fn evaluate_status(status: u16, expect: StatusRange) -> Probed {
+    if expect.contains(status) {
+        return Probed::Ok;
+    }
+    Probed::Bad(format!("status {status}, expected {} to {}", expect.from, expect.to))
 }
 
 /// Whether another status follows (RFC 9110 §15.2); after 101 none does.
@@ -69,7 +113,7 @@ const fn is_interim_status(status: u16) -> bool {
 }
 
 /// The status in `HTTP/1.x SSS …` (RFC 9112 §4), read as leniently as curl does.
-fn status(line: &[u8]) -> Option<u16> {
+pub(crate) fn status(line: &[u8]) -> Option<u16> {
     let line = line.trim_ascii();
     let (protocol, rest) = line.split_at(line.iter().position(u8::is_ascii_whitespace)?);
     let version = protocol.split_at_checked(5).filter(|(name, _)| name.eq_ignore_ascii_case(b"HTTP/"))?.1;

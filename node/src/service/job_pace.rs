@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use stead_proto::features::forwarding::limits::START_AWAITED_FOR;
 use stead_proto::id::Name;
 use stead_proto::service::{Check, Service};
 use tokio::sync::watch;
@@ -33,6 +34,18 @@ impl JobPace {
             return;
         }
         std::future::pending().await
+    }
+
+    /// Whether this is a job, and another server or none runs it.
+    pub(super) fn is_on_standby(&self, service: &Service) -> bool {
+        let job_and_held = service.job.as_ref().zip(self.held.as_ref());
+        job_and_held.is_some_and(|(job, held)| !held.borrow().contains(&job.endpoint))
+    }
+
+    /// Whether visitors may still wait for the start after a takeover.
+    pub(super) fn is_start_awaited(&self, healthy_at: Option<Instant>) -> bool {
+        let is_new = |at: Instant| at.elapsed() < Duration::from_millis(START_AWAITED_FOR.as_ms());
+        self.moved_at.is_some_and(|at| is_new(at) && healthy_at.is_none_or(|healthy_at| healthy_at < at))
     }
 
     pub(super) fn after_failure(&self, service: &Service, usual: Duration) -> Duration {

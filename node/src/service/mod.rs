@@ -10,6 +10,7 @@
 //! shell, and adopting a command from an earlier agent. Use a systemd unit for anything that must outlive the
 //! agent.
 
+mod applications;
 pub(crate) mod dial;
 mod dry_run;
 pub(crate) mod exec;
@@ -17,7 +18,9 @@ pub(crate) mod find_listener;
 pub(crate) mod http;
 mod job_check;
 mod job_pace;
+mod judge;
 mod output;
+pub(crate) mod own_requests;
 mod passive_check;
 mod probe;
 mod process;
@@ -25,6 +28,7 @@ mod restart;
 mod runner;
 pub(crate) mod start_failure;
 pub(crate) mod starting;
+pub(crate) mod status_tap;
 pub(crate) mod systemd;
 pub(crate) mod tls;
 mod visitors;
@@ -33,15 +37,18 @@ pub use dry_run::try_checks;
 pub use find_listener::EndpointPorts;
 
 use job_pace::JobPace;
+use judge::{Behind, Shared};
 use runner::{Control, Runner};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::health::{Probed, Verdict};
 use stead_proto::id::Name;
 use stead_proto::limits::SERVICES_MAX;
 use stead_proto::service::{Check, Problem, Service};
+use stead_proto::site::Site;
 use stead_proto::time::Instant;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
 /// The event queue's capacity. When it is full, only each service's latest event is kept.
@@ -58,13 +65,15 @@ pub struct ServiceEvent {
     pub verdict: Verdict,
     /// The address, URL or path that was checked. Empty if the service is healthy.
     pub asked: String,
+    /// Whether its visitors get an answer although it fails, and that is no error of the proxy.
+    pub is_answering: bool,
     /// Since when, on this node's clock.
     pub at: Instant,
 }
 
 impl ServiceEvent {
     fn unknown(name: Name) -> Self {
-        Self { name, verdict: Verdict::Unknown, asked: String::new(), at: now() }
+        Self { name, verdict: Verdict::Unknown, asked: String::new(), is_answering: false, at: now() }
     }
 
     /// Why the service is unhealthy, with the target of the check.
@@ -102,6 +111,7 @@ pub struct Services {
     fronts: watch::Sender<EndpointPorts>,
     treatment: watch::Sender<Treatment>,
     job_pace: JobPace,
+    shared: Arc<Mutex<Shared>>,
     events: mpsc::Sender<ServiceEvent>,
 }
 
@@ -110,6 +120,7 @@ pub struct Services {
 struct Treatment {
     cheap_to_move: BTreeSet<Name>,
     left_to_operator: BTreeSet<Name>,
+    behind: BTreeMap<Name, Behind>,
 }
 
 #[derive(Debug)]
@@ -126,8 +137,8 @@ impl Services {
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let fronts = watch::Sender::new(EndpointPorts::default());
-        let (running, treatment, job_pace) = Default::default();
-        (Self { running, fronts, treatment, job_pace, events }, receiver)
+        let (running, treatment, job_pace, shared) = Default::default();
+        (Self { running, fronts, treatment, job_pace, shared, events }, receiver)
     }
 
     /// Tells the services that are added later which endpoints this server holds.
@@ -145,9 +156,14 @@ impl Services {
         self.treatment.send_modify(|all| all.cheap_to_move = names);
     }
 
-    /// Names the services that are not restarted while somebody is at work on this server.
+    /// Names the services that are not restarted while somebody is at work on this server, or has stopped them.
     pub(crate) fn set_left_to_operator(&self, names: BTreeSet<Name>) {
         self.treatment.send_modify(|all| all.left_to_operator = names);
+    }
+
+    /// Tells the HTTP checks what stands behind them. Until then, only the statuses that they expect pass.
+    pub(crate) fn set_applications(&self, site: &Site) {
+        self.treatment.send_modify(|all| all.behind = Behind::of_site(site));
     }
 
     /// Replaces the set of services. Unchanged ones keep their state. Changed ones become unknown, and their
@@ -207,6 +223,7 @@ impl Services {
             self.events.clone(),
         );
         runner.job_pace = self.job_pace.clone();
+        runner.judge.shared = self.shared.clone();
         let is_request = |service: &Service| matches!(service.check, Check::Http { .. });
         if is_request(&service) {
             let others = self.running.values().filter(|running| is_request(&running.service)).count();

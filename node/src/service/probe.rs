@@ -5,6 +5,8 @@
 
 use super::dial::{connect, connect_half_open};
 use super::find_listener::{EndpointPorts, Found, find};
+use super::judge::Judge;
+use super::own_requests::{TURN_AWAITED_FOR, Turn};
 use super::passive_check::{Location, is_listened_on};
 use super::{exec, http, job_check, tls};
 use rustix::io::Errno;
@@ -12,7 +14,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use stead_proto::health::Probed;
-use stead_proto::service::{Check, Service, StatusRange};
+use stead_proto::service::{Check, Service};
+use stead_proto::site::answers::{CERTIFICATE_REQUIRED, Head};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,12 +30,21 @@ const LATE_AFTER_MIN: Duration = Duration::from_secs(1);
 pub(super) enum Outcome {
     /// The application's result, and its location if it was found.
     Found(Probed, Option<Location>),
+    /// An HTTP check has got a status, which [`Judge`] has yet to look at.
+    Answered(Head, Location),
     /// This node could not run the check.
     Inconclusive(String),
 }
 
-/// Probes `service` once. Takes at most `timeout_ms`, unless the node stalls. `usual` is how long the last probe took.
-pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Duration) -> Outcome {
+/// Probes `service` once. After its turn has come, it takes at most `timeout_ms`, unless the node stalls. `usual` is how long the last
+/// probe took.
+pub(super) async fn probe(
+    service: &Service,
+    fronts: &EndpointPorts,
+    usual: Duration,
+    judge: &Judge,
+) -> Outcome {
+    let _turn = take_turn(service).await;
     let limit = Duration::from_millis(service.timeout_ms.into());
     let started = Instant::now();
     let late_after = usual.saturating_mul(LATE_FACTOR).clamp(LATE_AFTER_MIN.min(limit), limit);
@@ -43,12 +55,12 @@ pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Dura
         if let Some(job) = service.job_without_own_check()
             && let Ok(probed) = job_check::run(job).await
         {
-            return Ok((probed, None));
+            return Ok(Outcome::Found(probed, None));
         }
         tokio::select! {
             biased;
             result = run(&service.check, fronts) => result,
-            result = repeat(&service.check, fronts, late_after), if may_repeat => result,
+            result = repeat(&service.check, fronts, late_after, judge), if may_repeat => result,
         }
     };
     let Ok(result) = timeout(limit, answer).await else {
@@ -59,20 +71,40 @@ pub(super) async fn probe(service: &Service, fronts: &EndpointPorts, usual: Dura
             Outcome::Found(Probed::Timeout, None)
         };
     };
-    match result {
-        Ok((probed, location)) => Outcome::Found(probed, location),
-        Err(error) => evaluate(&error),
+    result.unwrap_or_else(|error| evaluate(&error))
+}
+
+/// What the server of an HTTP check answers for a page that it cannot have.
+pub(super) async fn stray_page(service: &Service, fronts: &EndpointPorts) -> Option<Head> {
+    let mut check = service.check.clone();
+    let Check::Http { path, .. } = &mut check else { return None };
+    *path = http::stray_path();
+    let _turn = take_turn(service).await;
+    let outcome = timeout(Duration::from_millis(service.timeout_ms.into()), run(&check, fronts)).await;
+    if let Ok(Ok(Outcome::Answered(head, _))) = outcome { Some(head) } else { None }
+}
+
+/// A check with a short timeout is there to move the site within a second. Others wait for it, and it waits for none.
+async fn take_turn(service: &Service) -> Option<Turn> {
+    if !matches!(service.check, Check::Http { .. }) {
+        return None;
     }
+    let is_patient = Duration::from_millis(service.timeout_ms.into()) >= TURN_AWAITED_FOR;
+    Some(Turn::take(if is_patient { TURN_AWAITED_FOR } else { Duration::ZERO }).await)
 }
 
 /// A proxy lets a request hang whose container has just gone, and does not stop before that request has ended. It answers the next one
-/// at once. The pauses double, because an application that is overloaded must not get much more to do.
+/// at once. The pauses double, because an application that is overloaded must not get much more to do. One that lives gets nothing.
 async fn repeat(
     check: &Check,
     fronts: &EndpointPorts,
     mut pause: Duration,
-) -> io::Result<(Probed, Option<Location>)> {
+    judge: &Judge,
+) -> io::Result<Outcome> {
     sleep(pause).await;
+    while judge.is_all_alive().await {
+        sleep(LATE_AFTER_MIN).await;
+    }
     loop {
         if let Ok(result) = timeout(pause, run(check, fronts)).await {
             return result;
@@ -97,43 +129,41 @@ pub(super) fn asked(check: &Check, location: Option<&Location>) -> String {
     }
 }
 
-async fn run(check: &Check, fronts: &EndpointPorts) -> io::Result<(Probed, Option<Location>)> {
+async fn run(check: &Check, fronts: &EndpointPorts) -> io::Result<Outcome> {
     match check {
-        Check::Http { path, host, expect, tls, socket: Some(socket), .. } => {
+        Check::Http { path, host, tls, socket: Some(socket), .. } => {
             let stream = UnixStream::connect(socket).await?;
-            let probed = page(stream, *tls, path, host.as_deref(), *expect).await?;
-            Ok((probed, Some(Location::Socket(socket.clone()))))
+            page(stream, *tls, path, host.as_deref(), Location::Socket(socket.clone())).await
         }
-        Check::Http { port, path, host, expect, tls, socket: None } => {
+        Check::Http { port, path, host, tls, socket: None, .. } => {
             match find(*port, fronts, connect).await? {
                 Found::Answers(stream, at) => {
-                    let probed = page(stream, *tls, path, host.as_deref(), *expect).await?;
-                    Ok((probed, Some(Location::Port(at))))
+                    page(stream, *tls, path, host.as_deref(), Location::Port(at)).await
                 }
                 silent @ (Found::Waits(_) | Found::Elsewhere(_)) => Ok(evaluate_listener(&silent)),
             }
         }
         Check::Tcp { port } => Ok(evaluate_listener(&find(*port, fronts, connect_half_open).await?)),
-        Check::Exec { command } => Ok((exec::run(command).await?, None)),
+        Check::Exec { command } => Ok(Outcome::Found(exec::run(command).await?, None)),
         Check::Socket { path } => {
             if !is_listened_on(path) {
                 drop(UnixStream::connect(path).await?);
             }
-            Ok((Probed::Ok, Some(Location::Socket(path.clone()))))
+            Ok(Outcome::Found(Probed::Ok, Some(Location::Socket(path.clone()))))
         }
     }
 }
 
 /// The result that follows from the listening address alone.
-fn evaluate_listener<T>(found: &Found<T>) -> (Probed, Option<Location>) {
+fn evaluate_listener<T>(found: &Found<T>) -> Outcome {
     match found {
-        Found::Answers(_, at) | Found::Waits(at) => (Probed::Ok, Some(Location::Port(*at))),
+        Found::Answers(_, at) | Found::Waits(at) => Outcome::Found(Probed::Ok, Some(Location::Port(*at))),
         Found::Elsewhere(at) => {
             let text = format!(
                 "the application listens only on {at}, which visitors do not use: make it listen on all \
                  addresses"
             );
-            (Probed::Bad(text), None)
+            Outcome::Found(Probed::Bad(text), None)
         }
     }
 }
@@ -143,15 +173,22 @@ async fn page(
     has_tls: bool,
     path: &str,
     host: Option<&str>,
-    expect: StatusRange,
-) -> io::Result<Probed> {
+    location: Location,
+) -> io::Result<Outcome> {
     let request = http::request(path, host);
-    let line = if has_tls {
-        http::status_line(tls::wrap(stream, host).await?, &request).await?
+    let answer = if has_tls {
+        async { http::head(tls::wrap(stream, host).await?, &request).await }.await
     } else {
-        http::status_line(stream, &request).await?
+        http::head(stream, &request).await
     };
-    Ok(http::evaluate(&line, expect))
+    match answer {
+        Ok(Ok(head)) => Ok(Outcome::Answered(head, location)),
+        Ok(Err(probed)) => Ok(Outcome::Found(probed, Some(location))),
+        Err(error) if tls::demands_certificate(&error) => {
+            Ok(Outcome::Answered(Head { status: CERTIFICATE_REQUIRED, has_retry_after: false }, location))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn evaluate(error: &io::Error) -> Outcome {
@@ -197,10 +234,28 @@ mod tests {
                     () = answer_the_next => {}
                 }
             };
-            let fronts = EndpointPorts::default();
-            let (outcome, ()) = tokio::join!(probe(&service, &fronts, usual), serve);
-            assert_eq!(matches!(outcome, Outcome::Found(Probed::Bad(_), _)), is_repeated, "{outcome:?}");
+            let (fronts, judge) = (EndpointPorts::default(), Judge::default());
+            let (outcome, ()) = tokio::join!(probe(&service, &fronts, usual, &judge), serve);
+            assert_eq!(matches!(outcome, Outcome::Answered(..)), is_repeated, "{outcome:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn two_checks_never_ask_at_the_same_time() {
+        let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let check = Check::http(application.local_addr().unwrap().port(), "/");
+        let service = Service { timeout_ms: 20_000, ..Service::new("shop".parse().unwrap(), check) };
+        let (fronts, judge) = (EndpointPorts::default(), Judge::default());
+        let serve = async {
+            for _ in 0..2 {
+                let (mut stream, _) = application.accept().await.unwrap();
+                // The time of making the page.
+                assert!(timeout(Duration::from_millis(100), application.accept()).await.is_err());
+                stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            }
+        };
+        let ask = || probe(&service, &fronts, Duration::MAX, &judge);
+        tokio::join!(ask(), ask(), serve);
     }
 
     #[test]

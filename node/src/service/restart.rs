@@ -9,8 +9,11 @@ use super::process::start_service;
 use super::starting::is_starting;
 use super::{Children, systemd};
 use crate::base::program::{GRACE, Program};
+use crate::host::recent::Freshness;
+use crate::host::units::Unit;
 use crate::log_events;
 use std::time::Duration;
+use stead_proto::features::placement::WAIT_MAX;
 use stead_proto::id::Name;
 use stead_proto::service::RestartHow;
 use tokio::sync::mpsc;
@@ -41,6 +44,8 @@ pub(super) struct RestartRequest {
     pub(super) attempt: u32,
     /// When the service was last healthy, if ever.
     pub(super) healthy_at: Option<Instant>,
+    /// Whether a unit that somebody has stopped stays so.
+    pub(super) is_left_to_operator: bool,
 }
 
 struct RestartTask {
@@ -87,9 +92,13 @@ impl RestartTask {
     }
 
     async fn restart(&mut self, request: &RestartRequest) {
-        let RestartRequest { how, attempt, healthy_at } = request;
+        let RestartRequest { how, attempt, healthy_at, .. } = request;
         if self.is_still_starting(how, *healthy_at).await {
             tracing::debug!(service = %self.service, "the service is still starting: not restarting it");
+            return;
+        }
+        if is_stopped_on_purpose(request).await {
+            tracing::debug!(service = %self.service, "somebody has stopped the service: not restarting it");
             return;
         }
         self.stop().await;
@@ -148,6 +157,16 @@ impl RestartTask {
             }
         }
     }
+}
+
+/// A unit that has not worked for as long as anybody's work is waited for has been forgotten.
+async fn is_stopped_on_purpose(request: &RestartRequest) -> bool {
+    let RestartHow::Unit(unit) = &request.how else { return false };
+    let is_recent =
+        request.healthy_at.is_some_and(|at| at.elapsed() < Duration::from_millis(WAIT_MAX.as_ms()));
+    request.is_left_to_operator
+        && is_recent
+        && Unit::of(unit, Freshness::New).await.is_ok_and(|unit| unit.is_stopped_in_order())
 }
 
 async fn ended(group: Option<&mut (Program, Instant)>) {

@@ -2,6 +2,7 @@
 
 use super::find_listener::EndpointPorts;
 use super::job_pace::JobPace;
+use super::judge::Judge;
 use super::passive_check::{Location, PassiveCheck};
 use super::probe::{Outcome, TIMER_LATE_MAX, asked, probe};
 use super::restart::{RestartRequest, Restarter};
@@ -10,12 +11,11 @@ use super::{Children, ServiceEvent, Treatment, now};
 use crate::host::{Root, work};
 use crate::log_events;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::health::{Advice, Health, Probed, Reason, Verdict};
 use stead_proto::limits::CHECK_EVERY_MS_MIN;
-use stead_proto::service::{self, Service};
+use stead_proto::service::{self, Check, Service};
 use stead_proto::site::hang::AnswerTimes;
 use stead_proto::time::Span;
 use tokio::sync::mpsc::error::TrySendError;
@@ -30,6 +30,11 @@ const INCONCLUSIVE_MAX: u8 = 3;
 const REWORD_EVERY: Span = Span::from_ms(2_000);
 /// After failing for this long, an application is probed as rarely as a healthy one.
 const LONG_DOWN: Span = Span::from_ms(30_000);
+/// A request that was not needed is considered again after this time.
+const SKIPPED_FOR: Duration = Duration::from_millis(500);
+/// The time between two probes at the beginning of a failure. Its end must not be noticed much later than visitors notice it.
+const SOON: Duration = Duration::from_millis(250);
+const SOON_FOR: Span = Span::from_ms(5_000);
 const ASK_EVERY: Duration = Duration::from_nanos(service::ASK_EVERY.as_ns());
 
 #[derive(Debug)]
@@ -66,6 +71,9 @@ pub(super) struct Runner {
     /// The pause after the first success is longer by this, so that the requests of several services do not arrive together.
     pub(super) offset: Duration,
     pub(super) job_pace: JobPace,
+    pub(super) judge: Judge,
+    /// See [`ServiceEvent::is_answering`].
+    is_answering: bool,
 }
 
 impl Runner {
@@ -97,14 +105,19 @@ impl Runner {
             hangs_since: None,
             offset: Duration::ZERO,
             job_pace: JobPace::default(),
+            judge: Judge::default(),
+            is_answering: false,
         }
     }
 
     pub(super) async fn run(mut self, mut controls: mpsc::Receiver<Control>) {
         let mut next = Instant::now();
         loop {
+            self.brief_judge().await;
             let control = match self.step(next, &mut controls).await {
-                Step::Probed { started, outcome } => {
+                Step::Probed { started, outcome, judge, is_answering } => {
+                    self.judge = *judge;
+                    self.is_answering = is_answering;
                     self.took = started.elapsed();
                     let is_first = self.healthy_at.is_none();
                     self.take(outcome, started);
@@ -142,21 +155,40 @@ impl Runner {
         }
     }
 
+    async fn brief_judge(&mut self) {
+        self.judge.behind = self.treatment.borrow().behind.get(&self.service.name).cloned();
+        self.judge.is_starting = self.job_pace.is_start_awaited(self.healthy_at);
+        if let Some(job) = self.service.job.as_ref().filter(|_| self.job_pace.is_on_standby(&self.service)) {
+            self.judge.behind = None;
+            self.judge.forget(&job.endpoint).await;
+        }
+    }
+
     /// Runs one probe at `next`, unless a request arrives first. Meanwhile publishes the verdict if the
     /// restart deadline passes, or the application hangs.
     async fn step(&mut self, next: Instant, controls: &mut mpsc::Receiver<Control>) -> Step {
         let (service, fronts, passive) = (self.service.clone(), self.fronts.clone(), self.passive.take());
-        let usual = self.took;
-        let mut probing = pin!(async {
+        let (usual, mut judge) = (self.took, Box::new(self.judge.clone()));
+        let mut probing = Box::pin(async {
             sleep_until(next).await;
             let started = Instant::now();
-            if let Some(mut passive) = passive
-                && passive.passes().await
-            {
-                return Step::PassedPassively { started, passive };
+            if let Some(mut passive) = passive {
+                let is_request_due = started >= passive.until;
+                if is_request_due && judge.needs_no_request(&service).await {
+                    passive.until = Instant::now() + SKIPPED_FOR;
+                }
+                if passive.passes().await {
+                    return Step::PassedPassively { started, passive };
+                }
             }
             let fronts = fronts.borrow().clone();
-            Step::Probed { started, outcome: probe(&service, &fronts, usual).await }
+            let (mut outcome, mut is_answering) = (probe(&service, &fronts, usual, &judge).await, false);
+            if let Outcome::Answered(head, location) = outcome {
+                let judged = judge.judge(&service, &fronts, head).await;
+                outcome = Outcome::Found(judged.probed, Some(location));
+                is_answering = judged.is_answering;
+            }
+            Step::Probed { started, outcome, judge, is_answering }
         });
         let from = next.max(Instant::now());
         let mut suspicion =
@@ -202,6 +234,7 @@ impl Runner {
                 self.location = location.or(self.location.take());
                 probed
             }
+            Outcome::Answered(..) => unreachable!("each answer is judged in its step"),
             Outcome::Inconclusive(why) => {
                 tracing::warn!(service = %self.service.name, why, "a check cannot tell whether the application works");
                 self.inconclusive += 1;
@@ -214,8 +247,9 @@ impl Runner {
         self.inconclusive = 0;
         let is_ok = probed == Probed::Ok;
         let mut advice = self.health.observe(probed, now());
+        let is_left_to_operator = self.treatment.borrow().left_to_operator.contains(&self.service.name);
         if advice != Advice::Watch
-            && self.treatment.borrow().left_to_operator.contains(&self.service.name)
+            && is_left_to_operator
             && work::under_way(&Root::of_this_server()).is_some()
         {
             self.health.skip_restart();
@@ -235,6 +269,7 @@ impl Runner {
                 how: restart.how.clone(),
                 attempt,
                 healthy_at: self.healthy_at,
+                is_left_to_operator,
             });
         }
         if is_ok {
@@ -259,17 +294,20 @@ impl Runner {
         } else {
             asked(&self.service.check, self.location.as_ref())
         };
+        let is_answering = self.is_answering && !verdict.is_healthy();
         let (turned, reworded) = {
             let latest = self.latest.borrow();
             let is_other = latest.verdict != verdict || latest.asked != asked;
             let turned = latest.verdict.word() != verdict.word();
-            (turned, is_other && at.since(latest.at) >= REWORD_EVERY)
+            let is_reworded = is_other && at.since(latest.at) >= REWORD_EVERY;
+            (turned, is_reworded || latest.is_answering != is_answering)
         };
         if turned {
             self.log(&verdict, &asked, at);
         }
         if turned || reworded {
-            self.latest.send_replace(ServiceEvent { name: self.service.name.clone(), verdict, asked, at });
+            let name = self.service.name.clone();
+            self.latest.send_replace(ServiceEvent { name, verdict, asked, is_answering, at });
             self.published = false;
         }
         if !self.published {
@@ -308,9 +346,17 @@ impl Runner {
             Verdict::Down { since, reason } if reason != Reason::Refused && now.since(since) >= LONG_DOWN => {
                 self.job_pace.after_failure(&self.service, every.max(ASK_EVERY))
             }
+            Verdict::Down { since, .. } if now.since(since) < SOON_FOR && self.is_cheap_to_probe() => {
+                self.job_pace.after_failure(&self.service, every.min(SOON))
+            }
             Verdict::Down { .. } => self.job_pace.after_failure(&self.service, every),
             Verdict::Unknown | Verdict::Healthy => every,
         }
+    }
+
+    /// A failure that is found at once has not come from an application under load.
+    fn is_cheap_to_probe(&self) -> bool {
+        self.took < SOON && !self.is_answering && !matches!(self.service.check, Check::Exec { .. })
     }
 
     async fn finish(self, children: Children) {
@@ -324,6 +370,9 @@ enum Step {
     Probed {
         started: Instant,
         outcome: Outcome,
+        /// With what it has learned.
+        judge: Box<Judge>,
+        is_answering: bool,
     },
     /// The passive check passed, so no probe was needed.
     PassedPassively {
@@ -349,7 +398,6 @@ async fn sleep_for(ns: Option<u64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_proto::service::Check;
 
     fn runner(events_max: usize) -> (Runner, mpsc::Receiver<ServiceEvent>) {
         let mut service = Service::new("web".parse().unwrap(), Check::Tcp { port: 80 });

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{AlertDescription, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -32,6 +32,15 @@ pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
     let name = name.unwrap_or_else(|| ServerName::try_from("localhost").expect("it is a name"));
     TlsConnector::from(CONFIG.clone()).connect(name, stream).await
+}
+
+/// Whether the server has ended the connection because the client has shown no certificate.
+pub(crate) fn demands_certificate(error: &io::Error) -> bool {
+    let alert = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    matches!(
+        alert,
+        Some(Error::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate))
+    )
 }
 
 #[derive(Debug)]

@@ -36,7 +36,12 @@ use crate::isolation::Place;
 use crate::report::upkeep::UpkeepSeen;
 use crate::report::{Report, ServiceSeen};
 use crate::time::{Instant, Span};
-use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 /// What a feature has seen on this server. It replaces the earlier observation of the same kind and name.
 #[derive(Clone, Debug)]
@@ -106,6 +111,22 @@ pub enum Observation {
     Work(bool),
     /// Whether cron runs a job just now.
     CronJob(bool),
+    /// The units and containers of this holder that somebody has stopped in order.
+    Stopped(BTreeSet<String>),
+    /// The same for the primary of a database.
+    DatabaseStopped {
+        name: Name,
+        is_stopped: bool,
+    },
+    /// Whether the visitors of a service that fails still get an answer, which is no error of the proxy.
+    Answering {
+        service: Name,
+        is_answering: bool,
+    },
+    /// Whether visitors are seen to get pages, and none an error.
+    VisitorsServed(bool),
+    /// See [`UpkeepSeen::failed_in_move`].
+    FailedInMove(BTreeMap<Name, String>),
 }
 
 /// The features' parts in the core.
@@ -259,6 +280,26 @@ impl Mesh {
             Observation::CronJob(is_running) => {
                 features.placement.has_cron_job = is_running;
                 Reaction::NONE
+            }
+            Observation::Stopped(stopped) => {
+                features.placement.take_stopped(now, stopped);
+                Reaction::NONE
+            }
+            Observation::DatabaseStopped { name, is_stopped } => {
+                features.placement.take_stopped_database(now, name, is_stopped);
+                Reaction::NONE
+            }
+            Observation::Answering { service, is_answering } => {
+                features.placement.take_answering(service, is_answering);
+                Reaction::RECONSIDER
+            }
+            Observation::VisitorsServed(are_served) => {
+                features.pages.are_visitors_served = are_served;
+                Reaction::NONE
+            }
+            Observation::FailedInMove(jobs) => {
+                features.upkeep.failed_in_move = jobs;
+                Reaction::REPORT
             }
             Observation::Sent { name, begun, result } => {
                 self.handovers.take_sent(&name, begun, result);

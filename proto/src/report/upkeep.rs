@@ -1,4 +1,4 @@
-//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, its release, and moves that it has called off.
+//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, its release, and what went wrong in moves.
 
 use crate::codec::versions::is_default;
 pub use crate::features::configuration::ConfigurationSeen;
@@ -26,6 +26,9 @@ pub struct UpkeepSeen {
     /// over, if the last holder has not finished that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub called_off: BTreeMap<Name, CalledOff>,
+    /// By service: how its job has failed when a move last started or stopped it on this node. The text follows the job's name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_in_move: BTreeMap<Name, String>,
 }
 
 /// A move that would have lost data.

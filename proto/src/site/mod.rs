@@ -4,6 +4,7 @@
 //! by the CLI.
 
 pub mod aliases;
+pub mod answers;
 pub mod bans;
 mod charter;
 pub mod dns;

@@ -4,6 +4,7 @@ use stead_proto::features::jobs::spec::{Job, JobTarget};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::report::inspection::Inspection;
+use stead_proto::report::upkeep::UpkeepSeen;
 use stead_proto::service::{Check, Service};
 
 use crate::parts::name;
@@ -28,4 +29,6 @@ pub(crate) fn add(samples: &mut Samples) {
     );
     let inspection = Inspection { scheduled: vec!["t".into()], ..hosts::inspection() };
     samples.add("inspection::Inspection::scheduled", inspection, LIMIT);
+    let upkeep = UpkeepSeen { failed_in_move: [(name("a"), "why".into())].into(), ..UpkeepSeen::default() };
+    samples.add("upkeep::UpkeepSeen::failed_in_move", upkeep, LIMIT);
 }

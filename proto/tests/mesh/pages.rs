@@ -166,6 +166,17 @@ fn a_restart_a_deployment_and_maintenance_move_nothing() {
 }
 
 #[test]
+fn maintenance_without_retry_after_an_allow_list_and_a_rate_limit_move_nothing() {
+    for status in [503, 403, 429, 401] {
+        let (mut world, [holder, ..]) = blogging();
+        let response = Some(response(status, "No", 150));
+        world.outside.pages.insert(holder, Ok(Answer { response, is_deliberate: true, ..Answer::default() }));
+        world.run_ms(3 * MINUTE_MS);
+        assert_eq!((world.holders(), moves(&world)), (vec![holder], 0), "{status}");
+    }
+}
+
+#[test]
 fn a_page_that_is_new_on_every_request_raises_no_alarm() {
     let (mut world, all) = blogging();
     for step in 0..300_u32 {

@@ -46,7 +46,7 @@ fn a_cheap_move_leaves_two_seconds_for_noticing_the_fault() {
         state.moves.entry(www()).or_default().price_ms = Some(price_ms);
         state.patience(&www()).unwrap().as_ms()
     };
-    assert_eq!([1_300, 4_400, 16_000].map(&mut patience_ms), [1_000, 2_400, 12_000]);
+    assert_eq!([1_300, 6_400, 16_000].map(&mut patience_ms), [3_000, 4_400, 12_000]);
 }
 
 #[test]
@@ -58,6 +58,31 @@ fn the_wait_begins_when_the_operator_leaves() {
     world.handle(holder, Observation::Work(false).into());
     assert!((60_000..61_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
     assert!(state(&world).incidents.iter().all(|incident| incident.matter != IncidentKind::Demoted(holder)));
+}
+
+#[test]
+fn a_script_that_has_stopped_the_application_is_waited_for_without_a_login() {
+    let (mut world, holder) = patient(Patience::Ms(1_000));
+    world.handle(holder, Observation::Stopped(["shop.service".into()].into()).into());
+    world.service(holder, false);
+    assert_eq!(ms_until_moved(&mut world, holder, 120_000), 120_000);
+    assert!(!world.node(holder).decided.holding_page);
+    world.handle(holder, Observation::Stopped([].into()).into());
+    assert!((59_000..61_500).contains(&ms_until_moved(&mut world, holder, 90_000)));
+}
+
+#[test]
+fn the_error_page_hides_no_application_that_answers() {
+    let (mut world, holder) = patient(Patience::Ms(1_000));
+    for node in Vec::from_iter(state(&world).candidates()) {
+        world.handle(node, Observation::Answering { service: web(), is_answering: true }.into());
+        world.service(node, false);
+    }
+    world.run_ms(10_000);
+    assert_eq!(world.holders(), [holder]);
+    assert!(!world.node(holder).decided.holding_page);
+    world.handle(holder, Observation::Answering { service: web(), is_answering: false }.into());
+    assert!(world.node(holder).decided.holding_page);
 }
 
 #[test]

@@ -115,10 +115,12 @@ pub(super) fn play(world: &mut World, ending: Ending) -> anyhow::Result<()> {
     wait_for_jobs(world, holder, uptime()?)
 }
 
-/// Neither a restart of the agent nor a start by hand on the standby begins a run.
+/// Neither a restart of the agent and the guard, as by needrestart, nor a start by hand on the standby begins a run.
 fn check_restart(world: &mut World, laptop: &Laptop) -> anyhow::Result<()> {
     let since = uptime()?;
-    laptop.shell.run("ssh web1 systemctl restart stead; ssh web2 systemctl start worker mail")?;
+    laptop
+        .shell
+        .run("ssh web1 systemctl restart stead stead-jobs-www; ssh web2 systemctl start worker mail")?;
     wait_for_jobs(world, "web1", since + 8.0)?;
     for job in JOBS {
         ensure!(runs(world, job)?.iter().all(|run| run.first < since), "a new run of the {job} has begun");

@@ -1,13 +1,13 @@
 //! Applies the committed state to the key directory and the health checks, and reports Raft status and
 //! round-trip times to the core.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use stead_proto::health::Verdict;
 use stead_proto::id::{Name, NodeId, PublicKey};
-use stead_proto::mesh::{Event, RaftFacts};
+use stead_proto::mesh::{Event, Observation, RaftFacts};
 use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::roster::Role as MemberRole;
 use stead_proto::service::Service;
@@ -60,6 +60,7 @@ pub(crate) trait Prober: Send + 'static {
 impl Prober for Services {
     async fn probe(&mut self, services: Vec<Service>, site: &Site) -> Result<(), ServiceError> {
         self.set_endpoint_ports(EndpointPorts::of(site));
+        self.set_applications(site);
         self.set_cheap_to_move(site.services_that_move_cheaply());
         let started_once = site.endpoints.iter().filter(|(name, _)| site.starts_once(name));
         self.set_left_to_operator(started_once.flat_map(|(_, spec)| spec.services.clone()).collect());
@@ -210,7 +211,14 @@ pub(crate) async fn round_trips(carrier: Arc<dyn Carrier>, events: mpsc::Sender<
 
 /// Reports changes of service health to the core.
 pub(crate) async fn services(mut changes: mpsc::Receiver<ServiceEvent>, events: mpsc::Sender<Event>) {
+    let mut answering = BTreeSet::new();
     while let Some(change) = changes.recv().await {
+        let (service, is_answering) = (change.name.clone(), change.is_answering);
+        let is_new =
+            if is_answering { answering.insert(service.clone()) } else { answering.remove(&service) };
+        if is_new {
+            let _ = events.send(Observation::Answering { service, is_answering }.into()).await;
+        }
         let seen = Some(seen(&change));
         if events.send(Event::Service { name: change.name, seen }).await.is_err() {
             return;

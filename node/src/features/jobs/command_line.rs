@@ -34,6 +34,7 @@ impl CommandLine {
                 Self::of_unit(&shown.ok()?)
             }
             JobTarget::Container(name) => {
+                crate::host::docker::ensure_not_stopped().await.ok()?;
                 let format = "--format=[{{json .Path}},{{json .Args}},{{json .Config.Env}},{{json .Mounts}}]";
                 Self::of_container(&run("docker", ["container", "inspect", format, name]).await.ok()?)
             }

@@ -1,7 +1,8 @@
 //! The guard: a transient unit that keeps the jobs of one endpoint running while the permit is valid. In a planned move,
 //! it then waits for them to end. Where the site asks for that, it freezes them when the lease ends.
 //!
-//! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that hangs.
+//! **Invariant.** However it ends, systemd runs [`stop`] afterwards. Its watchdog ends a guard that hangs. Only in a
+//! restart of the unit do the jobs go on: the next guard takes them over within the watchdog's time, or systemd runs [`stop`] again.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use stead_proto::features::jobs::permits::{FREEZE_WATCHDOG, SUCCESSOR_WAITS, WATCHDOG};
 use stead_proto::time;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::cgroups::{self, Freeze};
 use super::place::{Place, remove};
@@ -26,6 +27,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOOK_SOON: Duration = Duration::from_millis(10);
 /// A mirror that is not ready by then needs so long that haste does not help.
 const MIRRORS_READY_WITHIN: Duration = Duration::from_secs(2);
+const RESTART_KNOWN_WITHIN: Duration = Duration::from_secs(2);
 /// How often jobs that have stopped are started again.
 const START_EVERY: Duration = Duration::from_secs(5);
 
@@ -84,14 +86,15 @@ pub async fn run(directory: &Path) -> io::Result<()> {
     } else {
         remove(&place.freeze_marker())?;
     }
-    // The agent looks for that marker as soon as the unit has started.
+    remove(&place.kill_marker())?;
+    // The agent looks for the freeze marker as soon as the unit has started.
     watch.systemd.ready();
     if !place.has_valid_permit() {
         return Ok(());
     }
     let keep_running = async {
         let (mut started, mut due) = (Programs::default(), Instant::now());
-        let (mut once, begun) = (StartOnce::default(), Instant::now());
+        let (mut once, begun) = (StartOnce::resume(&place)?, Instant::now());
         loop {
             let programs = place.programs();
             if place.must_stand_still() {
@@ -100,13 +103,14 @@ pub async fn run(directory: &Path) -> io::Result<()> {
             } else if !mark_if_ready(&place)? {
                 once.finish_starts().await;
                 remove(&place.marker())?;
-                (started, once) = Default::default();
+                started = Programs::default();
+                once = StartOnce::resume(&place)?;
                 if begun.elapsed() < MIRRORS_READY_WITHIN {
                     sleep(LOOK_SOON).await;
                     continue;
                 }
             } else if programs.starts_once {
-                once.step(&programs).await;
+                once.step(&place, &programs).await;
             } else if programs != started || Instant::now() >= due {
                 once = StartOnce::default();
                 programs.start().await;
@@ -143,8 +147,12 @@ pub async fn run(directory: &Path) -> io::Result<()> {
 pub async fn stop(directory: &Path) -> io::Result<()> {
     let place = Place(directory.into());
     Freeze::ForSnapshot.end(&place);
+    if is_restarting(&place).await && place.has_valid_permit() && !place.must_stand_still() {
+        return Ok(());
+    }
     // Another server may write to the mirrors before the next guard here.
     let removed = remove(&place.marker())
+        .and(place.forget_started())
         .and(place.mirrors().iter().try_for_each(|mirror| remove(&place.ready_marker(mirror))));
     let programs = place.programs();
     let lease_ends = async {
@@ -160,6 +168,7 @@ pub async fn stop(directory: &Path) -> io::Result<()> {
         biased;
         () = lease_ends => {
             // They are killed in any case.
+            let _ = std::fs::write(place.kill_marker(), "");
             let _ = Freeze::WithoutLease.begin(&place);
             programs.kill_frozen().await;
             Freeze::WithoutLease.end(&place);
@@ -168,6 +177,26 @@ pub async fn stop(directory: &Path) -> io::Result<()> {
         () = stop_with_lease => {}
     }
     removed.and(programs.restore_timeouts().await)
+}
+
+/// Whether systemd is about to start the next guard, as after needrestart. A slow answer counts as no, because the lease may end meanwhile.
+async fn is_restarting(place: &Place) -> bool {
+    if !place.has_valid_permit() || place.must_stand_still() {
+        return false;
+    }
+    let unit = unit(place);
+    let question = control::run("systemctl", ["list-jobs", "--no-legend", "--full", "--", &unit]);
+    let lease_ends = async {
+        while !place.must_stand_still() {
+            sleep(LOOK_SOON).await;
+        }
+    };
+    tokio::select! {
+        jobs = timeout(RESTART_KNOWN_WITHIN, question) => {
+            matches!(jobs, Ok(Ok(jobs)) if jobs.split_whitespace().any(|word| word == "restart"))
+        }
+        () = lease_ends => false,
+    }
 }
 
 /// All of the guard's loops wake at the same instants, because waking costs more than a look.
@@ -212,6 +241,7 @@ pub(super) async fn start(place: &Place) -> io::Result<()> {
     let options = [
         format!("--unit={}", unit(place)),
         format!("--property=WatchdogSec={}ms", WATCHDOG.as_ms()),
+        format!("--property=TimeoutStartSec={}ms", WATCHDOG.as_ms()),
         format!("--property=TimeoutStopSec={}ms", SUCCESSOR_WAITS.as_ms()),
         format!("--property=ExecStopPost={own} guard-jobs --stop {directory}"),
     ];
@@ -228,6 +258,15 @@ pub(super) async fn start(place: &Place) -> io::Result<()> {
         &directory,
     ];
     control::run("systemd-run", options.iter().map(String::as_str).chain(fixed)).await.map(drop)
+}
+
+/// Replaces a guard of an earlier release, which would otherwise run until the next move. The jobs go on: systemd ends it by this program.
+pub(super) async fn replace_if_old(place: &Place) -> io::Result<()> {
+    let is_old = place.started().is_none() && place.marker().exists();
+    if is_old && place.has_valid_permit() && !place.must_stand_still() {
+        control::run("systemctl", ["try-restart", "--", &unit(place)]).await?;
+    }
+    Ok(())
 }
 
 fn unit(place: &Place) -> String {

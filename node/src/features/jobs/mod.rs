@@ -8,8 +8,10 @@ mod command_line;
 mod control;
 mod drop_ins;
 mod execs;
+mod failures;
 pub mod guard;
 pub mod if_holder;
+mod order;
 mod pause;
 mod place;
 mod programs;
@@ -41,6 +43,7 @@ use tokio::sync::watch;
 
 use super::Context;
 use crate::host::recent::Freshness;
+use failures::Failures;
 use place::Place;
 use programs::{FINISH_WITHIN, Programs};
 
@@ -73,9 +76,11 @@ pub(crate) async fn run(
     changes: watch::Sender<()>,
 ) {
     let (root, (sender, placed)) = (place::root_beside(&context.run_dir), watch::channel(None));
+    place::set_root_of_agent(&root);
     // systemd and Docker may be slow, and must not delay a permit.
     tokio::join!(
         place_permits(context.clone(), &root, orders, &sender, &changes),
+        stopped::watch(context.clone(), &root),
         keep_jobs(context, &root, placed)
     );
 }
@@ -122,6 +127,7 @@ async fn place_permits(
 async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receiver<Option<AllPlaced>>) {
     let (mut published, mut ordered_at) = (BTreeMap::new(), std::time::Instant::now());
     let mut earlier = None;
+    let (mut failures, mut published_failures) = (Failures::load(&context.data_dir), BTreeMap::new());
     loop {
         let (state, all) = (context.states.borrow_and_update().clone(), placed.borrow_and_update().clone());
         // Whatever has ended the pause. With the age of an earlier order, a Redis that has just begun to save would be killed.
@@ -148,7 +154,19 @@ async fn keep_jobs(mut context: Context, root: &Path, mut placed: watch::Receive
                         .await;
                 }
             }
+            // Only now, because the next holder waits for the word that all is idle here.
+            for ((endpoint, seen), order) in found.iter().zip(all.values()) {
+                let place = Place::new(root, endpoint.as_str());
+                failures.note_permit(endpoint, order.permit, &place);
+                if seen.is_idle {
+                    failures.look_after_stop(&state.site, endpoint, &place).await;
+                }
+            }
             published = found;
+        }
+        if *failures.all() != published_failures {
+            published_failures.clone_from(failures.all());
+            context.publish(Observation::FailedInMove(published_failures.clone())).await;
         }
         // The jobs of a removed endpoint are no longer stead's to stop. The newest state has every endpoint that has an order.
         let newest = context.state();
@@ -259,7 +277,9 @@ async fn steer(
     match permit {
         Permit::Run(_) if !is_guarded => guard::start(place).await?,
         Permit::Finish(_) | Permit::Stop if !is_guarded && is_running => programs.stop().await,
-        Permit::Run(_) | Permit::Finish(_) | Permit::Wait | Permit::Stop => {}
+        // If that fails, the old guard goes on.
+        Permit::Run(_) => _ = guard::replace_if_old(place).await,
+        Permit::Finish(_) | Permit::Wait | Permit::Stop => {}
     }
     Ok(is_guarded)
 }

@@ -6,6 +6,9 @@
 //! | `finish` | the same in its place, while the jobs may end in their own time |
 //! | `programs.json` | what the guard starts and stops |
 //! | `guarded` | exists while the guard runs. No unit of a job starts without it |
+//! | `started.json` | the jobs that have run under this guard, or the one whose restart it is. They are not started a second time |
+//! | `start-NAME` | exists if the agent itself has stopped that job, so that the guard starts it again |
+//! | `killed` | exists if the jobs were killed because the lease had ended |
 //! | `mirrors` | a link whose target lists the endpoint's mirrors, with commas |
 //! | `ready-NAME` | exists while that mirror is ready for the jobs. Nothing starts unless all are |
 //! | `pause`, `frozen.json` | the guard's socket for pauses, and what it has frozen for one |
@@ -14,10 +17,12 @@
 //!
 //! A running command holds a shared lock on the directory. The files outlast an upgrade, so their formats do not change.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use stead_proto::features::jobs::LeaseEnd;
 use stead_proto::features::jobs::permits::{Permit, is_valid};
@@ -33,6 +38,10 @@ const FINISH: &str = "finish";
 const LEASE_END: &str = "lease-end";
 const MIRRORS: &str = "mirrors";
 const PROGRAMS: &str = "programs.json";
+const STARTED: &str = "started.json";
+
+/// That of the agent in this process, for [`ask_for_start`].
+static ROOT: OnceLock<PathBuf> = OnceLock::new();
 
 #[derive(Debug)]
 pub(super) struct Place(pub(super) PathBuf);
@@ -65,6 +74,22 @@ pub(super) fn root_beside(run_dir: &Path) -> PathBuf {
     let mut root = run_dir.components().as_path().as_os_str().to_owned();
     root.push("-jobs");
     root.into()
+}
+
+pub(super) fn set_root_of_agent(root: &Path) {
+    ROOT.get_or_init(|| root.into());
+}
+
+/// Tells the guard of a job that its stop was not the operator's.
+pub(super) fn ask_for_start(job: &str) {
+    let Some(root) = ROOT.get() else { return };
+    for endpoint in endpoints(root) {
+        let place = Place::new(root, &endpoint);
+        if place.programs().is_store(job) {
+            // Without it, the store starts when the wait for an operator ends.
+            let _ = fs::write(place.start_marker(job), "");
+        }
+    }
 }
 
 /// The endpoints that have a directory.
@@ -149,6 +174,27 @@ impl Place {
 
     pub(super) fn marker(&self) -> PathBuf {
         self.0.join("guarded")
+    }
+
+    /// `None` without a guard, or with one of an earlier release.
+    pub(super) fn started(&self) -> Option<BTreeSet<String>> {
+        read_json(&self.0.join(STARTED))
+    }
+
+    pub(super) fn set_started(&self, jobs: &BTreeSet<String>) -> io::Result<()> {
+        replace::private_file(&self.0.join(STARTED), serde_json::to_vec(jobs)?.as_slice())
+    }
+
+    pub(super) fn forget_started(&self) -> io::Result<()> {
+        remove(&self.0.join(STARTED))
+    }
+
+    pub(super) fn start_marker(&self, job: &str) -> PathBuf {
+        self.0.join(format!("start-{job}"))
+    }
+
+    pub(super) fn kill_marker(&self) -> PathBuf {
+        self.0.join("killed")
     }
 
     pub(super) fn ready_marker(&self, mirror: &str) -> PathBuf {

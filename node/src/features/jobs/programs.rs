@@ -7,10 +7,11 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use stead_proto::features::jobs::permits::{FINISH_MAX, KILL_AFTER};
 use stead_proto::features::jobs::spec::JobTarget;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::control::run;
-use super::stop_timeouts;
+use super::order::{self, Described};
+use super::{place, stop_timeouts};
 use crate::host::containers::Inspected;
 use crate::host::docker;
 use crate::host::recent::Freshness;
@@ -18,6 +19,8 @@ use crate::host::units::Unit;
 
 pub(super) const FINISH_WITHIN: Duration = Duration::from_millis(FINISH_MAX.as_ms());
 const GRACE: Duration = Duration::from_millis(KILL_AFTER.as_ms());
+/// Of that time, the other jobs get so much before the stores are told to stop too.
+const HEAD_START: Duration = Duration::from_millis(KILL_AFTER.as_ms() / 2);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,9 +29,14 @@ pub(super) struct Programs {
     /// The units that timers start. They are stopped, and never started.
     triggered: Vec<String>,
     containers: Vec<String>,
-    /// The units and containers among these that save their data when they stop.
+    /// The units and containers among these that are left to save their data when they stop: each Redis of a `redis` section.
     #[serde(default)]
     stores: Vec<String>,
+    /// The other stores: see [`order`].
+    #[serde(default)]
+    started_first: Vec<String>,
+    #[serde(default)]
+    stopped_last: Vec<String>,
     #[serde(default)]
     container_ids: Vec<String>,
     #[serde(default)]
@@ -44,6 +52,15 @@ pub(super) struct Found {
     /// While it runs: what tells this run from the next.
     pub(super) run: Option<String>,
     pub(super) problem: Option<String>,
+    described: Option<Described>,
+}
+
+/// The jobs in the order of their stop.
+struct Waves {
+    applications: Programs,
+    stores: Programs,
+    /// These are never killed for being slow.
+    saving_stores: Programs,
 }
 
 impl Programs {
@@ -64,6 +81,14 @@ impl Programs {
         self.stores.iter().any(|store| store == name)
     }
 
+    pub(super) fn starts_first(&self, name: &str) -> bool {
+        self.is_store(name) || self.started_first.iter().any(|store| store == name)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.units.iter().chain(&self.containers)
+    }
+
     pub(super) fn units(&self) -> &[String] {
         &self.units
     }
@@ -76,28 +101,37 @@ impl Programs {
     pub(super) async fn look_at(targets: &[&JobTarget], freshness: Freshness) -> (Self, Vec<Found>) {
         let looks = Vec::from_iter(targets.iter().map(|target| Self::look_at_one(target, freshness)));
         let (mut all, mut results) = (Self::default(), Vec::new());
-        for (one, found) in join_all(looks).await {
+        let mut described = Vec::new();
+        for (target, (one, mut found)) in targets.iter().zip(join_all(looks).await) {
+            described.extend(found.described.take().map(|job| (target.name().to_owned(), job)));
             all.units.extend(one.units);
             all.triggered.extend(one.triggered);
             all.containers.extend(one.containers);
             all.container_ids.extend(one.container_ids);
             results.push(found);
         }
+        let order = order::of(&described);
+        all.started_first = order.started_first;
+        all.stopped_last = order.stopped_last;
         (all, results)
     }
 
     async fn look_at_one(target: &JobTarget, freshness: Freshness) -> (Self, Found) {
         let mut one = Self::default();
         let found = match target {
-            JobTarget::Check => Ok(Found { is_running: false, run: None, problem: None }),
+            JobTarget::Check => Ok(Found { is_running: false, run: None, problem: None, described: None }),
             JobTarget::Unit(unit) => one.add_unit(unit, freshness).await,
             JobTarget::Container(name) => {
                 one.containers.push(name.clone());
                 look_at_container(name, freshness, &mut one.container_ids).await
             }
         };
-        let unknown =
-            |error: io::Error| Found { is_running: true, run: None, problem: Some(error.to_string()) };
+        let unknown = |error: io::Error| Found {
+            is_running: true,
+            run: None,
+            problem: Some(error.to_string()),
+            described: None,
+        };
         (one, found.unwrap_or_else(unknown))
     }
 
@@ -114,11 +148,12 @@ impl Programs {
         }
         let unit = unit?;
         let run = unit.invocation().map(String::from);
+        let described = name.ends_with(".service").then(|| Described::Service(unit.clone()));
         all.push(unit);
         let problem =
             all.iter().any(Unit::is_missing).then(|| format!("{names} is missing or masked. Install it"));
         let is_running = all.iter().any(Unit::is_running);
-        Ok(Found { is_running, run: run.filter(|_| is_running), problem })
+        Ok(Found { is_running, run: run.filter(|_| is_running), problem, described })
     }
 
     /// Whether a cgroup of this name is that of a job.
@@ -153,30 +188,36 @@ impl Programs {
 
     /// Starts what does not run. A job that fails is tried again next time, and its health check tells of that.
     pub(super) async fn start(&self) {
-        let units = self.units.iter().map(|unit| run("systemctl", ["start", "--no-block", "--", unit]));
-        let containers = self.containers.iter().map(|name| docker::start(name));
-        tokio::join!(join_all(units), join_all(containers));
+        let stores = self.only(|name| self.starts_first(name));
+        stores.start_together().await;
+        let _ = timeout(GRACE, stores.units_started()).await;
+        self.only(|name| !self.starts_first(name)).start_together().await;
     }
 
-    /// Kills what has not ended after [`KILL_AFTER`], whatever time a unit or a container allows itself. Stores are only asked to stop.
+    /// Kills what has not ended after [`KILL_AFTER`], whatever time a unit or a container allows itself. Stores that save are only asked
+    /// to stop.
     pub(super) async fn stop(&self) {
-        let (stores, others) = self.split();
-        tokio::join!(stores.ask_to_stop(), others.stop_within(GRACE));
+        let Waves { applications, stores, saving_stores } = self.waves();
+        let (begun, mut first) = (Instant::now(), Box::pin(applications.stop_within(GRACE)));
+        let have_ended = timeout(HEAD_START, &mut first).await.is_ok();
+        let rest_of_first = async {
+            if !have_ended {
+                first.await;
+            }
+            saving_stores.ask_to_stop().await;
+        };
+        tokio::join!(rest_of_first, stores.stop_within(GRACE.saturating_sub(begun.elapsed())));
     }
 
     /// Gives each job the time that it allows itself. Stores come last, because the others may still write to them.
     pub(super) async fn finish(&self) {
-        let (stores, others) = self.split();
-        let containers = others.containers.iter().map(|name| docker::stop(name, FINISH_WITHIN));
-        tokio::join!(others.ask_units_to_stop(), join_all(containers));
-        others.ended().await;
-        if timeout(GRACE, others.stop_leftovers()).await.is_err() {
-            others.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
-        }
+        let Waves { applications, stores, saving_stores } = self.waves();
+        applications.finish_together().await;
+        stores.finish_together().await;
         // If this fails and the store is killed, the move is called off.
-        join_all(stores.units.iter().map(|unit| stop_timeouts::lift(unit))).await;
-        stores.ask_to_stop().await;
-        stores.ended().await;
+        join_all(saving_stores.units.iter().map(|unit| stop_timeouts::lift(unit))).await;
+        saving_stores.ask_to_stop().await;
+        saving_stores.ended().await;
     }
 
     /// Undoes what [`Self::finish`] has set.
@@ -189,7 +230,7 @@ impl Programs {
 
     /// A thaw then lets only the stores run.
     pub(super) async fn kill_frozen(&self) {
-        let (_, others) = self.split();
+        let others = self.only(|name| !self.is_store(name));
         let kill_units = async {
             // Otherwise systemd would restart them.
             others.ask_units_to_stop().await;
@@ -204,16 +245,47 @@ impl Programs {
         self.stop_within(Duration::ZERO).await;
     }
 
-    /// The stores, and all others.
-    fn split(&self) -> (Self, Self) {
-        let part = |is_store| {
-            let of = |all: &[String]| {
-                all.iter().filter(|name| self.stores.contains(name) == is_store).cloned().collect()
-            };
-            let (units, triggered, containers) = (of(&self.units), of(&self.triggered), of(&self.containers));
-            Self { units, triggered, containers, ..Self::default() }
-        };
-        (part(true), part(false))
+    fn waves(&self) -> Waves {
+        let stops_last = |name: &str| self.stopped_last.iter().any(|store| store == name);
+        Waves {
+            applications: self.only(|name| !self.is_store(name) && !stops_last(name)),
+            stores: self.only(|name| !self.is_store(name) && stops_last(name)),
+            saving_stores: self.only(|name| self.is_store(name)),
+        }
+    }
+
+    fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let of = |all: &[String]| all.iter().filter(|name| is_wanted(name)).cloned().collect();
+        Self {
+            units: of(&self.units),
+            triggered: of(&self.triggered),
+            containers: of(&self.containers),
+            ..Self::default()
+        }
+    }
+
+    async fn start_together(&self) {
+        let units = self.units.iter().map(|unit| run("systemctl", ["start", "--no-block", "--", unit]));
+        let containers = self.containers.iter().map(|name| docker::start(name));
+        tokio::join!(join_all(units), join_all(containers));
+    }
+
+    /// The caller sets the deadline.
+    async fn units_started(&self) {
+        for unit in &self.units {
+            while Unit::of(unit, Freshness::Recent).await.is_ok_and(|unit| unit.state() == "activating") {
+                sleep(LOOK_EVERY).await;
+            }
+        }
+    }
+
+    async fn finish_together(&self) {
+        let containers = self.containers.iter().map(|name| docker::stop(name, FINISH_WITHIN));
+        tokio::join!(self.ask_units_to_stop(), join_all(containers));
+        self.ended().await;
+        if timeout(GRACE, self.stop_leftovers()).await.is_err() {
+            self.tell_units(&["kill", "--signal=SIGKILL", "--"]).await;
+        }
     }
 
     async fn ask_to_stop(&self) {
@@ -281,24 +353,25 @@ impl Programs {
     }
 }
 
-/// Stops a store. The holder starts it again, like any job that has stopped.
+/// Stops a store. The holder starts it again, unlike one that the operator has stopped.
 pub(crate) async fn stop_for_now(target: &JobTarget) {
     let (programs, _) = Programs::look_at_one(target, Freshness::New).await;
     programs.ask_to_stop().await;
     if timeout(FINISH_WITHIN, programs.ended()).await.is_err() {
         programs.kill().await;
     }
+    place::ask_for_start(target.name());
 }
 
 async fn look_at_container(name: &str, freshness: Freshness, ids: &mut Vec<String>) -> io::Result<Found> {
     let Some(container) = Inspected::find_with(name, freshness).await? else {
         let problem = format!("there is no container {name}. Make it with `docker compose create`");
-        return Ok(Found { is_running: false, run: None, problem: Some(problem) });
+        return Ok(Found { is_running: false, run: None, problem: Some(problem), described: None });
     };
     ids.push(container.id.clone());
     let run = container.running_since().map(String::from);
     let problem = (container.restart_policy() != "no").then(|| {
         format!("Docker would start {name} after a reboot. Set `restart: \"no\"`, and run `docker update --restart=no {name}`")
     });
-    Ok(Found { is_running: run.is_some(), run, problem })
+    Ok(Found { is_running: run.is_some(), run, problem, described: Some(Described::Container(container)) })
 }

@@ -1,14 +1,17 @@
 //! The guard's part with `start = "once"`. `stead_proto::features::jobs::starts` decides.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use rustix::process::test_kill_process;
 use stead_proto::features::jobs::starts::{Run, Starts};
+use stead_proto::features::placement::WAIT_MAX;
 use tokio::task::JoinSet;
 
 use super::control::run;
+use super::place::{Place, remove};
 use super::programs::Programs;
 use crate::base::clock;
 use crate::host::containers::Inspected;
@@ -17,6 +20,8 @@ use crate::host::units::Unit;
 use crate::host::{Root, docker, work};
 
 const LOOK_AT_UNITS_EVERY: Duration = Duration::from_secs(3);
+/// Visitors wait meanwhile, so a store that is slower than this starts beside the other jobs.
+const STORES_START_WITHIN: Duration = Duration::from_secs(10);
 /// Docker is asked only about containers that do not run, and the longer none has changed, the rarer.
 const LOOKS_PER_WAIT: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -24,9 +29,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Lasts for as long as the jobs may run without a break.
 #[derive(Default)]
 pub(super) struct StartOnce {
-    units: BTreeMap<String, Starts>,
+    /// By the name of the unit or container.
+    jobs: BTreeMap<String, Starts>,
+    /// Those that have run, as the guard's directory has them.
+    recorded: BTreeSet<String>,
+    /// The stores whose first start has ended, well or not.
+    settled_stores: BTreeSet<String>,
+    /// Since when each store is stopped that has run.
+    stopped_stores: BTreeMap<String, Instant>,
+    begun: Option<Instant>,
+    /// Whether the other jobs still waited for a store at the last step.
+    waits_for_stores: bool,
     units_seen_at: Option<Instant>,
-    containers: BTreeMap<String, Starts>,
     inspected: BTreeMap<String, Inspected>,
     /// The containers that do not run, since when, and when to ask about them next.
     stopped: Option<(Vec<String>, Instant, Instant)>,
@@ -36,9 +50,28 @@ pub(super) struct StartOnce {
 }
 
 impl StartOnce {
-    pub(super) async fn step(&mut self, programs: &Programs) {
+    /// Goes on where the last guard has ended, if that has left the jobs running. Otherwise it begins anew.
+    pub(super) fn resume(place: &Place) -> io::Result<Self> {
+        let mut started = BTreeSet::new();
+        if place.marker().exists() {
+            // A guard of an earlier release has kept no list, and has had the time to start all.
+            started = place.started().unwrap_or_else(|| place.programs().names().cloned().collect());
+        }
+        place.set_started(&started)?;
+        let jobs = started.iter().map(|name| (name.clone(), Starts::resumed(clock::now()))).collect();
+        Ok(Self { jobs, settled_stores: started.clone(), recorded: started, ..Self::default() })
+    }
+
+    pub(super) async fn step(&mut self, place: &Place, programs: &Programs) {
+        // While a store starts, and once more afterwards, no look is put off.
+        let was_waiting = self.waits_for_stores;
+        self.waits_for_stores = self.must_wait_for_stores(programs);
+        if was_waiting {
+            self.units_seen_at = None;
+            self.stopped = None;
+        }
         if self.units_seen_at.is_none_or(|at| at.elapsed() >= LOOK_AT_UNITS_EVERY) {
-            self.start_units(programs).await;
+            self.start_units(place, programs).await;
             self.units_seen_at = Some(Instant::now());
         }
         let is_stopped = |name: &&String| !self.is_alive(name) && !self.starting.contains(*name);
@@ -46,10 +79,11 @@ impl StartOnce {
         let same = self.stopped.take().filter(|(before, ..)| *before == stopped);
         let (_, since, mut due) = same.unwrap_or((Vec::new(), Instant::now(), Instant::now()));
         if Instant::now() >= due {
-            self.start_containers(programs, &stopped).await;
+            self.start_containers(place, programs, &stopped).await;
             due = Instant::now() + (since.elapsed() / LOOKS_PER_WAIT).min(PAUSE_MAX);
         }
         self.stopped = Some((stopped, since, due));
+        self.record(place);
     }
 
     /// Ends when Docker has answered a start. The next step then asks about the containers at once.
@@ -64,23 +98,70 @@ impl StartOnce {
         self.starting.clear();
     }
 
+    fn must_wait_for_stores(&mut self, programs: &Programs) -> bool {
+        let begun = *self.begun.get_or_insert_with(Instant::now);
+        let is_starting = |name: &String| programs.starts_first(name) && !self.settled_stores.contains(name);
+        begun.elapsed() < STORES_START_WITHIN && programs.names().any(is_starting)
+    }
+
+    /// After a failure, the next step tries again.
+    fn record(&mut self, place: &Place) {
+        let have_run = self.jobs.iter().filter(|(_, starts)| starts.has_run()).map(|(name, _)| name);
+        if have_run.clone().eq(&self.recorded) {
+            return;
+        }
+        let have_run = have_run.cloned().collect();
+        if place.set_started(&have_run).is_ok() {
+            self.recorded = have_run;
+        }
+    }
+
+    /// Returns whether to start the job now.
+    fn decide(&mut self, programs: &Programs, name: &str, run: Run, has_dependencies: bool) -> bool {
+        let starts = self.jobs.entry(name.into()).or_insert(Starts::new(clock::now()));
+        let has_its_turn = programs.starts_first(name) || !self.waits_for_stores;
+        starts.decide(clock::now(), run, has_dependencies && has_its_turn)
+    }
+
+    /// What a job's orderly end means. A store is started again if the agent has stopped it to replace its files, or if the operator
+    /// seems to have forgotten it: no check may tell that the site needs it.
+    fn after_stop(&mut self, place: &Place, programs: &Programs, name: &str) -> Run {
+        if !programs.is_store(name) {
+            return Run::Stopped;
+        }
+        let since = *self.stopped_stores.entry(name.into()).or_insert_with(Instant::now);
+        let is_forgotten = since.elapsed() >= Duration::from_millis(WAIT_MAX.as_ms());
+        if is_forgotten || place.start_marker(name).exists() { Run::Failed } else { Run::Stopped }
+    }
+
+    fn while_running(&mut self, place: &Place, name: &str) -> Run {
+        if self.stopped_stores.remove(name).is_some() {
+            let _ = remove(&place.start_marker(name));
+        }
+        Run::Running
+    }
+
     /// systemd restarts a unit by itself. One that it has given up is tried again, unless that may be somebody's doing.
-    async fn start_units(&mut self, programs: &Programs) {
+    async fn start_units(&mut self, place: &Place, programs: &Programs) {
         let units = programs.units().iter().map(String::as_str);
-        let asked = units.clone().map(|unit| Unit::of(unit, Freshness::Recent));
-        let Ok(found) = try_join_all(asked).await else { return };
+        let units =
+            Vec::from_iter(units.filter(|unit| programs.starts_first(unit) || !self.waits_for_stores));
+        let Ok(found) = try_join_all(units.iter().map(|unit| Unit::of(unit, Freshness::Recent))).await else {
+            return;
+        };
         let mut wanted = Vec::new();
-        for (unit, found) in units.zip(found) {
+        for (unit, found) in units.into_iter().zip(found) {
             let run = match found.state() {
-                "failed" if is_unattended() => Run::Failed,
-                "failed" | "inactive" | "deactivating" => stopped(programs, unit),
-                _ => Run::Running,
+                _ if found.is_stopped_in_order() => self.after_stop(place, programs, unit),
+                "failed" if programs.is_store(unit) || is_unattended() => Run::Failed,
+                "failed" | "deactivating" => Run::Stopped,
+                _ => self.while_running(place, unit),
             };
-            if self.units.entry(unit.into()).or_insert(Starts::new(clock::now())).decide(
-                clock::now(),
-                run,
-                true,
-            ) {
+            let was_started = self.jobs.contains_key(unit);
+            if found.is_active() || (was_started && found.state() == "failed") {
+                self.settled_stores.insert(unit.into());
+            }
+            if self.decide(programs, unit, run, true) {
                 wanted.push(unit);
             }
         }
@@ -90,9 +171,9 @@ impl StartOnce {
         }
     }
 
-    async fn start_containers(&mut self, programs: &Programs, names: &[String]) {
+    async fn start_containers(&mut self, place: &Place, programs: &Programs, names: &[String]) {
         // One that runs may have become healthy.
-        let waiting = names.iter().filter(|name| !self.containers.get(*name).is_some_and(Starts::has_run));
+        let waiting = names.iter().filter(|name| !self.jobs.get(*name).is_some_and(Starts::has_run));
         let waiting = Vec::from_iter(waiting.filter_map(|name| self.inspected.get(name)));
         let is_awaited = |name: &String| {
             self.inspected.get(name).is_some_and(|it| waiting.iter().any(|one| one.waits_for(it)))
@@ -106,19 +187,19 @@ impl StartOnce {
             self.inspected.extend(answer.map(|inspected| ((*name).clone(), inspected)));
         }
         let mut wanted = Vec::new();
-        for (name, container) in names.iter().filter_map(|name| self.inspected.get_key_value(name)) {
-            let run = match container.first_process() {
-                Some(_) => Run::Running,
-                None if container.has_failed() => Run::Failed,
-                None => stopped(programs, name),
-            };
+        for name in names {
+            let Some(container) = self.inspected.get(name) else { continue };
             let has_dependencies = !self.inspected.values().any(|other| container.waits_for(other));
-            if self.containers.entry(name.clone()).or_insert(Starts::new(clock::now())).decide(
-                clock::now(),
-                run,
-                has_dependencies,
-            ) {
-                let is_awaited = self.inspected.values().any(|other| other.waits_for(container));
+            let is_awaited = self.inspected.values().any(|other| other.waits_for(container));
+            let run = match container.first_process() {
+                Some(_) => self.while_running(place, name),
+                None if container.has_failed() => Run::Failed,
+                None => self.after_stop(place, programs, name),
+            };
+            if run == Run::Running || (run == Run::Failed && self.jobs.contains_key(name)) {
+                self.settled_stores.insert(name.clone());
+            }
+            if self.decide(programs, name, run, has_dependencies) {
                 wanted.push((!is_awaited, name.clone()));
             }
         }
@@ -137,15 +218,6 @@ impl StartOnce {
     fn is_alive(&self, container: &str) -> bool {
         let process = self.inspected.get(container).and_then(Inspected::first_process);
         process.is_some_and(|process| test_kill_process(process).is_ok())
-    }
-}
-
-/// The agent itself stops a store in order to replace its files.
-fn stopped(programs: &Programs, name: &str) -> Run {
-    if programs.is_store(name) && work::under_way(&Root::of_this_server()) != Some(work::Work::Tool) {
-        Run::Failed
-    } else {
-        Run::Stopped
     }
 }
 

@@ -19,12 +19,14 @@ use stead_proto::features::pages::fetch::{Answer, FETCH_WITHIN, Fetch, Route};
 use stead_proto::features::pages::problem::Problem;
 use stead_proto::features::pages::spec::{Page, Protocol};
 use stead_proto::site::Site;
+use stead_proto::site::answers::{FORBIDDEN, UNAVAILABLE};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::service::find_listener::{Found, find};
-use crate::service::{EndpointPorts, dial, tls};
+use crate::service::own_requests::{TURN_AWAITED_FOR, Turn};
+use crate::service::{EndpointPorts, dial, http, tls};
 use response::Received;
 
 const REDIRECTS_MAX: usize = 8;
@@ -52,11 +54,30 @@ pub(crate) async fn fetch(site: &Site, fetch: &Fetch, data_dir: &Path) -> Result
         }
     };
     let within = Duration::from_millis(FETCH_WITHIN.as_ms());
+    // A connection without a request troubles nobody, and one to another server may hang.
+    let sends_request = matches!(route, Route::Here | Route::Forwarded(..));
+    let _turn = if sends_request { Some(Turn::take(TURN_AWAITED_FOR).await) } else { None };
     let mut answer = timeout(within, visit).await.map_err(|_| Problem::Timeout)??;
     if let (Route::Here, Some(response)) = (route, &answer.response) {
         answer.has_been_a_page = remembered::has_been_a_page(data_dir, page, response).await;
+        answer.is_deliberate = match response.status {
+            UNAVAILABLE => {
+                site.endpoints.get(&fetch.endpoint).is_some_and(|spec| site.checks_applications_of(spec))
+            }
+            FORBIDDEN if answer.has_been_a_page => {
+                timeout(CONNECT_WITHIN, stray_status(site, fetch)).await == Ok(Some(FORBIDDEN))
+            }
+            _ => false,
+        };
     }
     Ok(answer)
+}
+
+/// An allow-list refuses even a page that does not exist. A web server that has lost its files does not find that one.
+async fn stray_status(site: &Site, fetch: &Fetch) -> Option<u16> {
+    let path = format!("{}{}", fetch.page.path.split('?').next()?.trim_end_matches('/'), http::stray_path());
+    let stray = Fetch { page: Page { path, ..fetch.page.clone() }, ..fetch.clone() };
+    Some(Box::pin(follow(site, &stray)).await.ok()?.response?.status)
 }
 
 /// Gets a page from this server, and follows its redirects until one leaves the server or leads to the main page.
@@ -126,7 +147,7 @@ async fn get(stream: TcpStream, page: &Page, cookies: &[String]) -> Result<(Answ
     } else {
         (None, response::get(stream, page, cookies).await?)
     };
-    Ok((Answer { certificate, response: Some(received.response.clone()), has_been_a_page: false }, received))
+    Ok((Answer { certificate, response: Some(received.response.clone()), ..Answer::default() }, received))
 }
 
 fn refusal(error: io::Error) -> Problem {

@@ -7,7 +7,10 @@ use stead_proto::features::pages::fetch::Response;
 use stead_proto::features::pages::look::title_in;
 use stead_proto::features::pages::problem::Problem;
 use stead_proto::features::pages::spec::Page;
+use stead_proto::site::answers::CERTIFICATE_REQUIRED;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::service::tls;
 
 /// All larger pages count as equally large.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -53,13 +56,18 @@ pub(super) async fn get(
     );
     stream.write_all(request.as_bytes()).await.map_err(|_| Problem::Incomplete)?;
     stream.flush().await.map_err(|_| Problem::Incomplete)?;
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(READ_BYTES);
+    // With TLS 1.3, this refusal comes only after the handshake.
+    if stream.read_buf(&mut bytes).await.is_err_and(|error| tls::demands_certificate(&error)) {
+        let response = Response { status: CERTIFICATE_REQUIRED, ..Response::default() };
+        return Ok(Received { response, ..Received::default() });
+    }
     let Head { mut received, framing, end } = loop {
-        let has_ended = !read_more(&mut stream, &mut bytes).await;
-        match head(&bytes)? {
-            Some(head) => break head,
-            None if has_ended => return Err(Problem::Incomplete),
-            None => {}
+        if let Some(head) = head(&bytes)? {
+            break head;
+        }
+        if !read_more(&mut stream, &mut bytes).await {
+            return Err(Problem::Incomplete);
         }
     };
     bytes.drain(..end);

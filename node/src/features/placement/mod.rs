@@ -2,6 +2,7 @@
 
 mod connections;
 mod login_message;
+mod visitors;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,6 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(context: Context, held: watch::Receiver<BTreeSet<Name>>) {
     tokio::join!(
         watch_work(context.clone(), held.clone()),
+        visitors::watch(context.clone(), held.clone()),
         login_message::keep(context.clone()),
         connections::reset_after_moves(context, held)
     );

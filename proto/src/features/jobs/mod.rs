@@ -10,6 +10,7 @@ pub mod permits;
 pub mod spec;
 pub mod starts;
 mod state;
+pub mod stores;
 
 use crate::codec::versions::MeshVersion;
 use crate::id::Name;

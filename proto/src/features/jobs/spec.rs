@@ -3,7 +3,7 @@
 use crate::codec::versions::MeshVersion;
 use crate::id::Name;
 use crate::limits::UNIT_BYTES_MAX;
-use crate::service::{Check, Service};
+use crate::service::{Check, RestartHow, Service};
 use crate::site::{Driver, EndpointSpec, Site};
 use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,15 @@ impl Site {
         self.jobs_of(endpoint)
             .filter(|(_, job)| matches!(job, JobTarget::Container(_)))
             .map(|(_, job)| job.name())
+    }
+
+    /// The units that the agent restarts for an endpoint, such as its web server. They run on all servers.
+    pub fn restarted_units<'a>(&'a self, endpoint: &'a EndpointSpec) -> impl Iterator<Item = JobTarget> {
+        let restarts = endpoint.services.iter().filter_map(|name| self.services.get(name)?.restart.as_ref());
+        restarts.filter_map(|restart| match &restart.how {
+            RestartHow::Unit(unit) => Some(JobTarget::Unit(unit.clone())),
+            RestartHow::Command(_) => None,
+        })
     }
 
     /// The services of an endpoint that are only a [check](JobTarget::Check). Each stands for one application.

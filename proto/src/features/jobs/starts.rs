@@ -34,6 +34,12 @@ impl Starts {
         Self { since: now, has_run: false, not_before: now, pause: Span::ZERO }
     }
 
+    /// For a job that an earlier guard has started.
+    #[must_use]
+    pub const fn resumed(now: Instant) -> Self {
+        Self { has_run: true, ..Self::new(now) }
+    }
+
     #[must_use]
     pub const fn has_run(&self) -> bool {
         self.has_run
@@ -78,6 +84,12 @@ mod tests {
             let now = Instant::ZERO.after(Span::from_ms(ms));
             assert_eq!(starts.decide(now, run, has_dependencies), is_started, "at {ms} ms");
         }
+    }
+
+    #[test]
+    fn a_restarted_guard_leaves_a_stopped_job_alone() {
+        assert!(!Starts::resumed(Instant::ZERO).decide(Instant::ZERO, Run::Stopped, true));
+        assert!(Starts::resumed(Instant::ZERO).decide(Instant::ZERO, Run::Failed, true));
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub struct Answer {
     pub response: Option<Response>,
     /// Whether this server has ever answered this request with a page, also before its agent started.
     pub has_been_a_page: bool,
+    /// Whether its status 403 or 503 is meant: see [`crate::site::answers`].
+    pub is_deliberate: bool,
 }
 
 /// How a browser would judge a certificate, if it also trusted the CAs of the server.

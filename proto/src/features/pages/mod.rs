@@ -88,12 +88,14 @@ impl PagesSeen {
         self.confirmed_problems().find(|(_, problem)| problem.prevents_serving())
     }
 
-    /// For how long visitors of this server have not got the main page. A port that was never open is not the main one.
+    /// For how long visitors of this server have not got the main page. A port that was never open is not the main one,
+    /// and maintenance is no outage.
     #[must_use]
     pub fn down_ms(&self) -> Option<u32> {
         let is_in_use = |page: &&PageSeen| page.look.is_some() || page.problem != Some(Problem::Refused);
         let main = self.pages.iter().find(is_in_use).or(self.pages.first())?;
-        main.has_failed().then_some(main.problem_ms)
+        let is_down = main.has_failed() && main.problem != Some(Problem::Maintenance);
+        is_down.then_some(main.problem_ms)
     }
 }
 

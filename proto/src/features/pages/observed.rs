@@ -5,7 +5,7 @@
 
 use super::entrances::{Entrance, Entrances};
 use super::fetch::{Fetch, Fetched, Route};
-use super::record::Record;
+use super::record::{Record, Visitors};
 use super::spec::{PagesSpec, Protocol};
 use super::{PagesSeen, SINCE};
 use crate::id::{Name, NodeId};
@@ -26,6 +26,7 @@ pub(crate) struct OwnPages {
     endpoints: BTreeMap<Name, EndpointPages>,
     /// The version of the site that `endpoints` follow.
     site_version: Option<u64>,
+    pub(crate) are_visitors_served: bool,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +58,8 @@ impl OwnPages {
     pub(crate) fn run(&mut self, context: Context<'_>, now: Instant, out: &mut Vec<Effect>) {
         let Context { me, state, peer_table, .. } = context;
         if state.version < SINCE || !state.is_server(me) {
-            *self = Self::default();
+            self.endpoints.clear();
+            self.site_version = None;
             return;
         }
         if self.site_version.replace(state.site_version) != Some(state.site_version) {
@@ -86,7 +88,12 @@ impl OwnPages {
                 continue;
             }
             pages.find_better(&view, now);
-            let fetches = pages.begin_own(&view, now).into_iter().chain(pages.begin_entrance(&view, now));
+            // Visitors may never ask for the pages that the operator has listed.
+            let is_served =
+                self.are_visitors_served && pages.is_holder && !state.site.pages.contains_key(name);
+            let own =
+                pages.begin_own(&view, now, if is_served { Visitors::Served } else { Visitors::NotSeen });
+            let fetches = own.into_iter().chain(pages.begin_entrance(&view, now));
             out.extend(fetches.map(|fetch| Effect::Task(Task::FetchPage(Box::new(fetch)))));
         }
     }
@@ -247,12 +254,13 @@ impl EndpointPages {
             view.healthy_peers().filter(|peer| may && is_better(peer)).map(|(node, _)| node).collect();
     }
 
-    fn begin_own(&mut self, view: &View<'_>, now: Instant) -> Option<Fetch> {
+    fn begin_own(&mut self, view: &View<'_>, now: Instant, visitors: Visitors) -> Option<Fetch> {
         let (every, is_holder) = (Span::from_ms(self.spec.every_ms.into()), self.is_holder);
         let of_holder =
             if is_holder { view.own.pages.get(view.name) } else { view.holder().map(|(_, seen)| seen) };
         let with_due = self.records.iter_mut().enumerate().map(|(place, record)| {
-            let usual = if is_holder && place == 0 { every } else { every.times(3) };
+            let chosen = if is_holder && place == 0 { every } else { every.times(3) };
+            let usual = record.usual_pause(now, chosen, visitors);
             let on_holder = of_holder.and_then(|seen| seen.page(&record.url));
             let on_peers = view.peers.iter().filter_map(|(_, seen)| seen.page(&record.url));
             (record.due(now, usual, on_holder, on_peers), record)

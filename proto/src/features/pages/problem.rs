@@ -16,7 +16,7 @@ pub enum Problem {
     Expired,
     OtherName,
     Status(u16),
-    /// Status 503 with `Retry-After`, which applications send on purpose.
+    /// Status 503 that an application sends on purpose.
     Maintenance,
     Empty,
     RedirectLoop,

@@ -6,6 +6,7 @@ use super::problem::Problem;
 use super::spec::{Aspect, Page};
 use super::{CONFIRMED_MS, DEPLOYMENT_MS, FETCHES_MIN, PageSeen};
 use crate::id::NodeId;
+use crate::site::answers::TOO_MANY_REQUESTS;
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
@@ -14,6 +15,8 @@ use alloc::string::{String, ToString as _};
 const AT_ONCE: Span = Span::from_ms(1_000);
 /// The pause while any server has a new problem with the page.
 const SOON: Span = Span::from_ms(2_000);
+/// The pause while visitors get pages, or a rate limit holds. Titles and certificates must still be compared.
+const RARELY: Span = Span::from_ms(60_000);
 /// A request that a full queue has dropped is repeated after this time.
 pub(super) const LOST_AFTER: Span = FETCH_WITHIN.times(2);
 /// An idle standby that needs this long would not bear the holder's visitors either.
@@ -31,11 +34,20 @@ pub(super) struct Record {
     responses: Responses,
     look: Option<Look>,
     worked_at: Option<Instant>,
+    /// Whether the last answer was that of a rate limit.
+    is_limited: bool,
     failure: Lasting,
     difference: Lasting,
     from_outside: Lasting,
     /// The servers on which the page works while it does not here: since when, and their `fetches` at that time.
     leads: BTreeMap<NodeId, (Instant, u32)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Visitors {
+    /// They are seen to get pages, and none an error.
+    Served,
+    NotSeen,
 }
 
 /// A problem, and since when there has been one.
@@ -60,6 +72,7 @@ impl Record {
             responses: Responses::default(),
             look: None,
             worked_at: None,
+            is_limited: false,
             failure: Lasting::default(),
             difference: Lasting::default(),
             from_outside: Lasting::default(),
@@ -100,6 +113,15 @@ impl Record {
         self.ended.map_or(Instant::ZERO, |ended| ended.after(pause.min(usual)))
     }
 
+    /// The pause between two requests while all is well. Visitors who get pages show as much as a request would.
+    pub(super) fn usual_pause(&mut self, now: Instant, chosen: Span, visitors: Visitors) -> Span {
+        let is_shown_to_work = visitors == Visitors::Served && self.worked_at.is_some() && !self.has_failed();
+        if is_shown_to_work && self.begun.is_none() {
+            self.worked_at = Some(now);
+        }
+        if is_shown_to_work || self.is_limited { chosen.max(RARELY) } else { chosen }
+    }
+
     pub(super) const fn begin(&mut self, now: Instant) {
         self.begun = Some(now);
     }
@@ -134,6 +156,12 @@ impl Record {
         let since = self.worked_at.map_or(begun, |worked| worked.after(begun.since(worked).part(2)));
         self.failure.set(result.as_ref().err().cloned(), since);
         let Ok(Answer { certificate, response, .. }) = result else { return false };
+        self.is_limited = response.as_ref().is_some_and(|response| response.status == TOO_MANY_REQUESTS);
+        // A rate limit says nothing about the page.
+        if self.is_limited && self.look.is_some() {
+            self.worked_at = Some(now);
+            return false;
+        }
         let content = response.map(|response| self.responses.add(response));
         let look = Look { certificate, content, is_slow: now.since(begun) >= SLOW };
         let has_changed = self.look.as_ref().is_some_and(|before| look.difference(before, ignore).is_some());
@@ -153,10 +181,10 @@ impl Record {
         let was_a_page =
             answer.has_been_a_page || before.is_some_and(|before| !is_nothing(before.status, before.bytes));
         match status {
-            503 if has_retry_after => Some(Problem::Maintenance),
+            503 if has_retry_after || answer.is_deliberate => Some(Problem::Maintenance),
             500.. => Some(Problem::Status(status)),
             404 | 410 if was_a_page || self.page.path != "/" => Some(Problem::Status(status)),
-            403 if was_a_page => Some(Problem::Status(status)),
+            403 if was_a_page && !answer.is_deliberate => Some(Problem::Status(status)),
             200 if was_a_page && bytes == 0 => Some(Problem::Empty),
             _ => None,
         }

@@ -4,11 +4,14 @@ use super::WAIT_MAX;
 use crate::id::Name;
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 
 /// Each return that fails has stopped the application in vain.
 const RETURNS_MAX: u8 = 2;
 /// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
 const START_AFTER_WORK: Span = Span::from_ms(60_000);
+/// A stop explains a fault that begins at most so much later. A worker that has been stopped for long explains no crash.
+const STOP_SHOWS_WITHIN: Span = Span::from_ms(60_000);
 /// A scan of the release can hang, as with a Docker that does not answer.
 const SCAN_WAIT_MAX: Span = Span::from_ms(5_000);
 /// A move would end a running cron job, such as a dump. But some of them never end.
@@ -20,6 +23,11 @@ pub(crate) struct OwnPlacement {
     worked_until: Instant,
     /// Until when a scan is awaited that tells whether a deployment has caused a fault.
     scan_awaited_until: Instant,
+    /// The units and containers that somebody has stopped, and since when.
+    stopped: BTreeMap<String, Instant>,
+    stopped_databases: BTreeMap<Name, Instant>,
+    /// The services that fail although something answers their visitors.
+    answering: BTreeSet<Name>,
     pub(crate) has_cron_job: bool,
     held: BTreeMap<Name, Held>,
 }
@@ -29,6 +37,8 @@ struct Held {
     failing_since: Option<Instant>,
     /// When the work ended that may have caused the fault. Only one end after its start counts, because cron may run Compose each minute.
     first_work_ended: Option<Instant>,
+    /// When a stop last explained the fault.
+    stopped_until: Instant,
     has_waited: bool,
     has_worked: bool,
     /// The jobs that have run since this server took over.
@@ -49,6 +59,39 @@ pub(crate) enum Condition {
 impl OwnPlacement {
     pub(crate) fn take_work(&mut self, now: Instant, is_under_way: bool) {
         self.worked_until = if is_under_way { Instant::NEVER } else { self.worked_until.min(now) };
+    }
+
+    pub(crate) fn take_stopped(&mut self, now: Instant, stopped: BTreeSet<String>) {
+        self.stopped.retain(|name, _| stopped.contains(name));
+        for name in stopped {
+            self.stopped.entry(name).or_insert(now);
+        }
+    }
+
+    pub(crate) fn take_stopped_database(&mut self, now: Instant, name: Name, is_stopped: bool) {
+        if is_stopped {
+            self.stopped_databases.entry(name).or_insert(now);
+        } else {
+            self.stopped_databases.remove(&name);
+        }
+    }
+
+    /// When the newest of the stops began that still last.
+    fn last_stop(&self) -> Option<Instant> {
+        self.stopped.values().chain(self.stopped_databases.values()).max().copied()
+    }
+
+    pub(crate) fn take_answering(&mut self, service: Name, is_answering: bool) {
+        if is_answering {
+            self.answering.insert(service);
+        } else {
+            self.answering.remove(&service);
+        }
+    }
+
+    /// Whether the error page would hide an answer of this service.
+    pub(crate) fn is_answering(&self, service: &Name) -> bool {
+        self.answering.contains(service)
     }
 
     /// Whether this condition begins a fault of an endpoint that has worked here.
@@ -86,25 +129,33 @@ impl OwnPlacement {
     }
 
     pub(crate) fn follow(&mut self, now: Instant, endpoint: &Name, condition: Condition, patience: Span) {
+        let last_stop = self.last_stop();
         let held = self.held.entry(endpoint.clone()).or_default();
         match condition {
             Condition::Works => (held.failing_since, held.has_worked) = (None, true),
             Condition::Undecided => {}
             Condition::Fails => _ = held.failing_since.get_or_insert(now),
         }
-        let work_ended = Some(self.worked_until).filter(|at| Instant::ZERO < *at && *at <= now);
         let Some(since) = held.failing_since else {
-            (held.first_work_ended, held.has_waited) = (None, false);
+            held.first_work_ended = None;
+            held.stopped_until = Instant::ZERO;
+            held.has_waited = false;
             return;
         };
-        if held.first_work_ended.is_none_or(|at| at < since) {
-            held.first_work_ended = work_ended;
+        let is_stopped = last_stop.is_some_and(|at| since.since(at) <= STOP_SHOWS_WITHIN);
+        if is_stopped {
+            held.stopped_until = now;
         }
-        let is_starting = held.first_work_ended.is_some_and(|at| now.since(at) < START_AFTER_WORK);
+        let worked_until = if is_stopped { Instant::NEVER } else { self.worked_until };
+        if held.first_work_ended.is_none_or(|at| at < since) {
+            held.first_work_ended = Some(worked_until).filter(|at| Instant::ZERO < *at && *at <= now);
+        }
+        let is_within_start = |ended: Instant| Instant::ZERO < ended && now.since(ended) < START_AFTER_WORK;
+        let is_starting =
+            held.first_work_ended.is_some_and(is_within_start) || is_within_start(held.stopped_until);
         let is_scanning = now < self.scan_awaited_until;
-        held.has_waited =
-            (now.since(since.max(self.worked_until)) >= patience && !is_starting && !is_scanning)
-                || now.since(since) >= WAIT_MAX;
+        let has_had_patience = now.since(since.max(worked_until)) >= patience;
+        held.has_waited = (has_had_patience && !is_starting && !is_scanning) || now.since(since) >= WAIT_MAX;
     }
 
     /// Whether a fault has had its time.
@@ -125,10 +176,12 @@ impl OwnPlacement {
         is_well: bool,
         after: Span,
     ) -> bool {
+        // A move would start what somebody has just stopped.
+        let has_new_stop = self.last_stop().is_some_and(|at| now.since(at) < WAIT_MAX);
         let held = self.held.entry(endpoint.clone()).or_default();
         held.home_well_since = is_well.then(|| held.home_well_since.unwrap_or(now));
         let after = if self.has_cron_job { after.plus(CRON_JOB_WAIT_MAX) } else { after };
-        let may_begin = held.returns < RETURNS_MAX && self.worked_until <= now;
+        let may_begin = held.returns < RETURNS_MAX && self.worked_until <= now && !has_new_stop;
         let is_due = held.home_well_since.take_if(|since| may_begin && now.since(*since) >= after).is_some();
         held.returns += u8::from(is_due);
         is_due
@@ -167,6 +220,35 @@ mod tests {
     #[test]
     fn the_wait_has_a_bound_if_the_operator_stays() {
         assert_eq!(end_of_wait(|_| true), Some(100 + WAIT_MAX.as_ms() / 1_000));
+    }
+
+    /// For a fault that begins at second 100, while nobody is logged in.
+    fn end_of_wait_with_stop(seconds: core::ops::Range<u64>) -> Option<u64> {
+        first_second(|own, second, now, www| {
+            own.take_stopped_database(now, "db".parse().unwrap(), seconds.contains(&second));
+            own.follow(now, www, if second < 100 { Condition::Works } else { Condition::Fails }, PATIENCE);
+            own.has_waited(www)
+        })
+    }
+
+    #[test]
+    fn a_stop_is_work_up_to_the_bound_and_the_start_after_it_gets_a_minute() {
+        assert_eq!(end_of_wait_with_stop(99..400), Some(459));
+        assert_eq!(end_of_wait_with_stop(102..u64::MAX), Some(100 + WAIT_MAX.as_ms() / 1_000));
+    }
+
+    #[test]
+    fn a_job_that_was_stopped_long_ago_excuses_no_crash() {
+        assert_eq!(end_of_wait_with_stop(10..u64::MAX), Some(105));
+    }
+
+    #[test]
+    fn a_return_starts_nothing_that_somebody_has_just_stopped() {
+        let due = first_second(|own, second, now, www| {
+            own.take_stopped(now, (second < 300).then(|| "worker".into()).into_iter().collect());
+            own.is_return_due(now, www, true, PATIENCE)
+        });
+        assert_eq!(due, Some(300));
     }
 
     #[test]

@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 
 /// Until a drill has measured it.
 const PRICE_MS_ASSUMED: u32 = 30_000;
-/// It takes so long to notice that somebody is at work.
-const PATIENCE_MS_MIN: u32 = 1_000;
+/// A program that has crashed is usually back within this time. Even the cheapest move would cost more, and is followed by a second one.
+const PATIENCE_MS_MIN: u32 = 3_000;
 /// Between a fault and the wait: `stead protect` has each page checked once a second, and the check itself takes time.
 const NOTICED_WITHIN_MS: u32 = 2_000;
 /// A server that has lost the endpoint so often within a day keeps failing.

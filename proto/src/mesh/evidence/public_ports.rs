@@ -2,7 +2,7 @@
 //!
 //! | port | check |
 //! |---|---|
-//! | that of a service's HTTP health check | the same request |
+//! | that of a service's HTTP health check, unless that is a job | the same request |
 //! | 443 and 8443, if the endpoint has a `host` | a certificate that a browser accepts for that name |
 //! | any other | the port accepts connections |
 //!
@@ -122,7 +122,9 @@ impl Seen {
 
 /// The check for one port of an endpoint.
 fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
+    // No other server runs a job, so nothing could be compared with its page. The request would only add to the holder's own.
     let services = spec.services.iter().filter_map(|name| site.services.get(name));
+    let services = services.filter(|service| service.job.is_none());
     let page = |service: &Service| match &service.check {
         Check::Http { port: checked, path, host, expect, tls: false, socket: None } if *checked == port => {
             Some(Question::Page { path: path.clone(), host: host.clone(), expect: *expect })

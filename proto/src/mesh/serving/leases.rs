@@ -424,7 +424,8 @@ impl Mesh {
         let is_waiting = self.waits(name) && self.features.placement.has_worked(name);
         let shows_start = !(is_waiting || self.handovers.has(name) || self.awaits_start(name));
         let is_starting = |spec| shows_start && self.is_starting(spec);
-        let is_out = |spec| (self.has_failed(spec) || is_starting(spec)) && !self.serves_in_part(spec);
+        let has_answers = |spec| self.serves_in_part(spec) || self.is_answering(spec);
+        let is_out = |spec| (self.has_failed(spec) || is_starting(spec)) && !has_answers(spec);
         let on = self.leases.serving.get(name).is_some_and(|serving| is_out(&serving.spec));
         let Some(serving) = self.leases.serving.get_mut(name).filter(|serving| serving.holding_page != on)
         else {

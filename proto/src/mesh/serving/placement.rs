@@ -1,5 +1,6 @@
 //! Lets the holder wait for a fault to end, and bring the endpoint home. See [`crate::features::placement`].
 
+use crate::features::jobs::spec::JobTarget;
 use crate::features::placement::observed::Condition;
 use crate::features::release::Comparison;
 use crate::id::{Name, NodeId};
@@ -34,9 +35,7 @@ impl Mesh {
                 && self.features.placement.is_new_fault(name, condition)
             {
                 self.features.placement.await_scan(now);
-                let started =
-                    state.site.jobs_of(name).filter(|(job, _)| self.features.placement.has_run(name, job));
-                let jobs = started.map(|(_, target)| target.clone()).collect();
+                let jobs = self.stoppable(name, spec);
                 out.push(Effect::Task(Task::FindDeployment { jobs, had: state.release_had_by(self.me) }));
             }
             self.features.placement.follow(now, name, condition, state.patience(name).unwrap_or(Span::ZERO));
@@ -58,6 +57,17 @@ impl Mesh {
         has_ended
     }
 
+    /// What somebody may have stopped: the jobs that have run since the takeover, and the units of the other services.
+    fn stoppable(&self, name: &Name, spec: &EndpointSpec) -> Vec<JobTarget> {
+        let site = &self.state.site;
+        let started = site.jobs_of(name).filter(|(job, _)| self.features.placement.has_run(name, job));
+        let mut all = Vec::from_iter(started.map(|(_, target)| target.clone()));
+        if site.starts_once(name) {
+            all.extend(site.restarted_units(spec));
+        }
+        all
+    }
+
     /// Whether this holder keeps the endpoint for now, whatever fails.
     pub(super) fn waits(&self, name: &Name) -> bool {
         self.state.patience(name).is_some() && !self.features.placement.has_waited(name)
@@ -69,6 +79,11 @@ impl Mesh {
             .site
             .holder_checks(spec)
             .any(|name| self.health.service(name) == Some(&ServiceSeen::Healthy))
+    }
+
+    /// Whether visitors get an answer that the error page must not replace, although a check fails.
+    pub(super) fn is_answering(&self, spec: &EndpointSpec) -> bool {
+        spec.services.iter().any(|name| self.features.placement.is_answering(name))
     }
 
     pub(crate) fn return_home(&mut self, now: Instant, out: &mut Vec<Effect>) {

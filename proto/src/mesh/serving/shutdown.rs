@@ -70,9 +70,15 @@ impl Mesh {
     pub(crate) fn begin_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.shutdown = Shutdown::Prolonging { until: now.after(PROLONGED_WITHIN) };
         let keeps = |name: &Name, spec: &EndpointSpec| {
+            let stays = match self.readiness(name) {
+                Readiness::Ready => true,
+                // An upgrade of a library restarts the agent and the web server together.
+                Readiness::Reluctant => self.waits(name),
+                Readiness::Never => false,
+            };
             self.joining.is_running()
                 && survives_restart(self.state.version, self.health.gate(), spec)
-                && self.readiness(name) == Readiness::Ready
+                && stays
                 && !self.handovers.has(name)
         };
         let kept = self.serving().iter().filter(|(name, serving)| keeps(name, &serving.spec));

@@ -8,7 +8,7 @@ dump() { mariadb-dump --single-transaction -uwordpress -pblog wordpress "$@"; }
 crash_app() { pkill -KILL php-fpm; }
 new_code() { echo "// $RANDOM" >> /etc/wordpress/config-www.example.org.php; }
 break_app() { chmod 0 /usr/sbin/php-fpm*; crash_app; }
-break_database() { chmod a-x /usr/sbin/mariadbd; database stop; }
+break_database() { chmod a-x /usr/sbin/mariadbd; systemctl kill --signal KILL mariadb; }
 repair_database() { chmod a+x /usr/sbin/mariadbd; systemctl reset-failed; }
 
 act_reload_app() { app reload; }

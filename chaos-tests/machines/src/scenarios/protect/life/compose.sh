@@ -9,9 +9,14 @@ sql() { docker compose exec -T db mariadb -uwordpress -pblog wordpress; }
 dump() { docker compose exec -T db mariadb-dump --single-transaction -uwordpress -pblog wordpress "$@"; }
 crash_app() { kill -KILL "$(docker inspect --format '{{.State.Pid}}' blog-wordpress-1)"; }
 new_code() { echo "// $RANDOM" >> /var/lib/docker/volumes/blog_html/_data/wp-config.php; }
-break_app() { docker rm --force blog-wordpress-1; }
-break_database() { docker rm --force blog-db-1; }
-repair_database() { docker compose create db; }
+# A container that somebody has removed would be waited for. This one crashes, and cannot start again.
+break_container() {
+    pid=$(docker inspect --format '{{.State.Pid}}' "$1")
+    chmod a-x "/proc/$pid/exe"; kill -KILL "$pid"
+}
+break_app() { break_container blog-wordpress-1; }
+break_database() { break_container blog-db-1; }
+repair_database() { docker compose create --force-recreate db; }
 
 act_down_and_up() { docker compose down; docker compose up --detach; }
 act_make_app_anew() { docker compose up --detach --force-recreate wordpress nginx; }

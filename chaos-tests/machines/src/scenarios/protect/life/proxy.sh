@@ -9,9 +9,14 @@ sql() { docker compose exec -T db psql --quiet --set ON_ERROR_STOP=1 --username 
 dump() { docker compose exec -T db pg_dump --username feeds ${1:+--table "$1"} postgres; }
 crash_app() { kill -KILL "$(docker inspect --format '{{.State.Pid}}' feeds-miniflux-1)"; }
 new_code() { echo "# $RANDOM" >> .env; }
-break_app() { docker rm --force feeds-miniflux-1; }
-break_database() { docker rm --force feeds-db-1; }
-repair_database() { docker compose create db; }
+# A container that somebody has removed would be waited for. This one crashes, and cannot start again.
+break_container() {
+    pid=$(docker inspect --format '{{.State.Pid}}' "$1")
+    chmod a-x "/proc/$pid/exe"; kill -KILL "$pid"
+}
+break_app() { break_container feeds-miniflux-1; }
+break_database() { break_container feeds-db-1; }
+repair_database() { docker compose create --force-recreate db; }
 
 act_down_and_up() { docker compose down; docker compose up --detach; }
 act_down_and_up_of_proxy() { cd ../proxy; docker compose down; docker compose up --detach; }

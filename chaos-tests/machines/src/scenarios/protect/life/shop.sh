@@ -13,7 +13,7 @@ dump() { PGPASSWORD=shop pg_dump --host 127.0.0.1 --username shop ${1:+--table "
 crash_app() { systemctl kill --signal KILL shop; }
 new_code() { echo "# $RANDOM" >> /srv/shop/urls.py; }
 break_app() { chmod 0 /usr/bin/gunicorn; crash_app; }
-break_database() { chmod a-x /usr/lib/postgresql/*/bin/postgres; database stop; }
+break_database() { chmod a-x /usr/lib/postgresql/*/bin/postgres; systemctl kill --signal KILL "postgresql@$(ls /etc/postgresql)-main"; }
 repair_database() { chmod a+x /usr/lib/postgresql/*/bin/postgres; }
 
 act_reload_app() { app reload; }
