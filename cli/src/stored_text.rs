@@ -12,11 +12,13 @@ pub(crate) mod drill {
     pub(crate) const WRONG_PAGE: &str = "a page was wrong";
     pub(crate) const TOO_SLOW: &str = "that is longer than --within allows";
     pub(crate) const CUT_SHORT: &str = "a holder has not finished its handover";
+    pub(crate) const JOB_FAILED: &str = "a job has failed";
 
-    /// Whether the endpoint and its databases moved both ways in time, and the pages worked.
+    /// Whether the endpoint and its databases moved both ways in time, and the pages and jobs worked.
     pub(crate) fn has_worked(result: &str) -> bool {
-        let has_failed =
-            [DATABASE_STAYED, WRONG_PAGE, TOO_SLOW, CUT_SHORT].iter().any(|words| result.contains(words));
+        let has_failed = [DATABASE_STAYED, WRONG_PAGE, TOO_SLOW, CUT_SHORT, JOB_FAILED]
+            .iter()
+            .any(|words| result.contains(words));
         result.contains(HAS_RETURNED) && !has_failed
     }
 }

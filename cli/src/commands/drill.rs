@@ -10,11 +10,11 @@ use super::shared::session::{Interruption, Session, ms};
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
-use crate::features::{database, pages};
+use crate::features::{database, jobs, pages};
 use crate::json::{DatabaseState, Document, Health, Verdict};
 use crate::output::{Outcome, note};
 use crate::render::Paint;
-use crate::stored_text::drill::{CUT_SHORT, DATABASE_STAYED, HAS_RETURNED, TOO_SLOW, WRONG_PAGE};
+use crate::stored_text::drill::{CUT_SHORT, DATABASE_STAYED, HAS_RETURNED, JOB_FAILED, TOO_SLOW, WRONG_PAGE};
 use crate::visits::OutageProbe;
 use crate::words::{now_unix_ms, span};
 use crate::{progress, view};
@@ -53,9 +53,9 @@ It moves the endpoint to the next server for a moment, and then back. Meanwhile 
 machine, and reports how long visitors waited. An incident records the result. If the mesh has a problem, if the endpoint is being
 moved already, or if it could not return, the command is refused and moves nothing. Ctrl-C ends it early, and moves the endpoint back
 first. A database that follows the endpoint must move too, and be protected again each time; that ends its sessions. The site's
-pages must work on the other server as they did before.
+pages must work on the other server as they did before. Each job must start on both servers, and stop on both in good order.
 
-Exit codes: 0 if the endpoint moved there and back; 3 if that took too long, a page was wrong, or visitors waited longer than
+Exit codes: 0 if the endpoint moved there and back; 3 if that took too long, a page or a job failed, or visitors waited longer than
 --within; 1 if it was refused. So you can run it regularly, with cron for example:
 
   MAILTO=me@example.org
@@ -109,13 +109,15 @@ pub(super) struct Drill {
     pages: usize,
     /// What was wrong with one of them.
     page_problem: Option<String>,
+    /// The jobs that did not start, failed, or had to be killed: a clause for each.
+    job_problems: Vec<String>,
     /// Why the holder has called a move off.
     called_off: Option<String>,
     /// Whether a holder was lost or overloaded before it had sent its last changes.
     cut_short: bool,
     /// Whether visitors waited longer than `--within`.
     too_slow: bool,
-    /// Whether both moves succeeded within the time limit, and the pages worked.
+    /// Whether both moves succeeded within the time limit, and the pages and jobs worked.
     passed: bool,
     /// Whether a signal ended the drill early. The endpoint is still moved back.
     interrupted: bool,
@@ -185,6 +187,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
     drop(arriving);
     let Arrival { there_ms, mut databases_followed, mut called_off, mut cut_short } =
         arrival.unwrap_or_default();
+    let mut job_problems = Vec::new();
     if there_ms.is_some() && !interrupted {
         let stay = async {
             let arrived = Instant::now();
@@ -194,6 +197,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
                     pages::drill::problem_after_move(session, endpoint, to.0, before, as_standby).await;
             }
             if page_problem.is_none() {
+                job_problems = jobs::drill::problems_after_start(session, endpoint, to.0).await;
                 let rest = tokio::time::sleep(args.stay.saturating_sub(arrived.elapsed()));
                 progress::during(&format!("{} serves {endpoint} for a while", to.1), rest).await;
             }
@@ -234,7 +238,18 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
     let longest =
         at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
     let too_slow = longest > args.within.or(longest);
+    let has_moved_twice = there_ms.is_some() && back_ms.is_some() && !interrupted;
+    if has_moved_twice {
+        job_problems.extend(jobs::drill::problems_after_start(session, endpoint, from.0).await);
+    }
     let answers = session.ask_again().await;
+    if has_moved_twice {
+        job_problems.extend(jobs::drill::problems_after_stop(
+            &Agreement::of(&answers),
+            endpoint,
+            [from.0, to.0],
+        ));
+    }
     let result = Drill {
         endpoint: endpoint.to_string(),
         from: from.1,
@@ -250,12 +265,14 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Drill, Fa
         pages: pages_before.map_or(0, |seen| seen.pages.len()),
         passed: databases_followed
             && page_problem.is_none()
+            && job_problems.is_empty()
             && there_ms.is_some()
             && back_ms.is_some()
             && !too_slow
             && !cut_short,
         too_slow,
         page_problem,
+        job_problems,
         called_off,
         cut_short,
         interrupted,
@@ -499,6 +516,9 @@ fn render(drill: &Drill) -> String {
     if drill.cut_short {
         text.push_str(&format!("; {CUT_SHORT}, so its last changes may be missing: see `stead status`"));
     }
+    if !drill.job_problems.is_empty() {
+        text.push_str(&format!("; {JOB_FAILED}: {}", drill.job_problems.join("; ")));
+    }
     if let Some(problem) = &drill.page_problem {
         text.push_str(&format!("; {WRONG_PAGE} on {to}: {problem}"));
     }
@@ -535,5 +555,13 @@ mod tests {
         let cut_short = Drill { cut_short: true, ..good.clone() };
         let all = [good, slow, called_off, cut_short];
         assert_eq!(all.map(|drill| has_worked(&render(&drill))), [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_drill_in_which_a_unit_was_killed_names_it_and_is_no_success() {
+        let job_problems = vec!["on web2, supervisor.service did not stop in time, and was killed".into()];
+        let text =
+            render(&Drill { there_ms: Some(900), back_ms: Some(900), job_problems, ..Drill::default() });
+        assert!(text.contains("supervisor.service") && !has_worked(&text), "{text}");
     }
 }
