@@ -103,7 +103,10 @@ impl Judge {
             return Judged { probed: by_status, is_answering: false };
         };
         let page = if path == "/" { Page::Front } else { Page::Health };
-        let is_starting = self.is_starting && head.status == UNAVAILABLE && by_status != Probed::Ok;
+        let is_starting = self.is_starting
+            && head.status == UNAVAILABLE
+            && !head.has_retry_after
+            && by_status != Probed::Ok;
         let hidden = |jobs: &str| Judged {
             probed: Probed::Bad(format!(
                 "{jobs} does not work, and the proxy answers {} by itself",
@@ -112,7 +115,7 @@ impl Judge {
             is_answering: true,
         };
         match answers::meaning(head, *expect, page, life) {
-            _ if is_starting => return Judged { probed: by_status, is_answering: false },
+            _ if is_starting => return Judged { probed: by_status, is_answering: life == Life::Alive },
             Meaning::Works => {}
             Meaning::Fails => {
                 return Judged {

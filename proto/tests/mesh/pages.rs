@@ -13,7 +13,7 @@ use stead_proto::features::pages::fetch::{Answer, Response, Route};
 use stead_proto::features::pages::problem::Problem;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
 
 const MINUTE_MS: u64 = 60_000;
@@ -173,6 +173,16 @@ fn maintenance_without_retry_after_an_allow_list_and_a_rate_limit_move_nothing()
         world.outside.pages.insert(holder, Ok(Answer { response, is_deliberate: true, ..Answer::default() }));
         world.run_ms(3 * MINUTE_MS);
         assert_eq!((world.holders(), moves(&world)), (vec![holder], 0), "{status}");
+    }
+}
+
+#[test]
+fn a_holder_whose_visitors_get_pages_fetches_its_own_only_once_a_minute() {
+    let (mut world, [holder, standby, _]) = blogging();
+    for (are_served, expected) in [(true, 0..=1), (false, 10..=13)] {
+        world.handle(holder, Observation::VisitorsServed(are_served).into());
+        let [requests, _] = requests_in_a_minute(&mut world, [holder, standby]);
+        assert!(expected.contains(&requests), "{are_served}: {requests}");
     }
 }
 

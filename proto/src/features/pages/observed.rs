@@ -258,9 +258,11 @@ impl EndpointPages {
         let (every, is_holder) = (Span::from_ms(self.spec.every_ms.into()), self.is_holder);
         let of_holder =
             if is_holder { view.own.pages.get(view.name) } else { view.holder().map(|(_, seen)| seen) };
+        // A drill waits for new answers.
+        let is_drilled = view.context.state.incidents.open(&IncidentKind::Drill(view.name.clone())).is_some();
         let with_due = self.records.iter_mut().enumerate().map(|(place, record)| {
             let chosen = if is_holder && place == 0 { every } else { every.times(3) };
-            let usual = record.usual_pause(now, chosen, visitors);
+            let usual = if is_drilled { chosen } else { record.usual_pause(now, chosen, visitors) };
             let on_holder = of_holder.and_then(|seen| seen.page(&record.url));
             let on_peers = view.peers.iter().filter_map(|(_, seen)| seen.page(&record.url));
             (record.due(now, usual, on_holder, on_peers), record)

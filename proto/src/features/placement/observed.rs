@@ -10,7 +10,7 @@ use alloc::string::String;
 const RETURNS_MAX: u8 = 2;
 /// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
 const START_AFTER_WORK: Span = Span::from_ms(60_000);
-/// A stop explains a fault that begins at most so much later. A worker that has been stopped for long explains no crash.
+/// A stop explains a fault unless the site has worked for so long after it. A worker that has been stopped for long explains no crash.
 const STOP_SHOWS_WITHIN: Span = Span::from_ms(60_000);
 /// A scan of the release can hang, as with a Docker that does not answer.
 const SCAN_WAIT_MAX: Span = Span::from_ms(5_000);
@@ -41,6 +41,8 @@ struct Held {
     stopped_until: Instant,
     has_waited: bool,
     has_worked: bool,
+    /// When all last worked. A fault may be declared much later, as after a restart of the agent.
+    worked_at: Instant,
     /// The jobs that have run since this server took over.
     started_jobs: BTreeSet<Name>,
     home_well_since: Option<Instant>,
@@ -132,7 +134,11 @@ impl OwnPlacement {
         let last_stop = self.last_stop();
         let held = self.held.entry(endpoint.clone()).or_default();
         match condition {
-            Condition::Works => (held.failing_since, held.has_worked) = (None, true),
+            Condition::Works => {
+                held.failing_since = None;
+                held.has_worked = true;
+                held.worked_at = now;
+            }
             Condition::Undecided => {}
             Condition::Fails => _ = held.failing_since.get_or_insert(now),
         }
@@ -142,7 +148,7 @@ impl OwnPlacement {
             held.has_waited = false;
             return;
         };
-        let is_stopped = last_stop.is_some_and(|at| since.since(at) <= STOP_SHOWS_WITHIN);
+        let is_stopped = last_stop.is_some_and(|at| held.worked_at.since(at) <= STOP_SHOWS_WITHIN);
         if is_stopped {
             held.stopped_until = now;
         }
