@@ -54,6 +54,6 @@ fn not_running(agreement: &Agreement<'_>, endpoint: &Name, node: NodeId) -> Vec<
     problems
 }
 
-const fn must_work(_site: &Site, _job: &JobTarget) -> bool {
-    true
+fn must_work(site: &Site, job: &JobTarget) -> bool {
+    !site.does_without(&label(job))
 }

@@ -23,7 +23,7 @@ fn of_failure(facts: &Facts<'_>, Failed { node, job, why }: &Failed<'_>) -> Find
     };
     let remedy =
         format!("`{log}` on {server} shows why. Correct that, and run `stead drill {}`.", job.endpoint);
-    Risk.finding(Kind::Jobs, text).remedy(remedy).about(label).on(&server)
+    Risk.finding(Kind::Jobs, text).remedy(remedy).about(&label).on(&server).waivable_as(label)
 }
 
 fn of_schedules(facts: &Facts<'_>) -> Vec<Finding> {
@@ -76,7 +76,7 @@ fn of_unguarded(job: &str, servers: &[String]) -> Finding {
     };
     let text = format!("{job} runs on {servers}, whichever server is the holder.");
     let severity = if runs_twice { Risk } else { Advice };
-    severity.finding(Kind::Jobs, text).remedy(remedy).about(job)
+    severity.finding(Kind::Jobs, text).remedy(remedy).about(job).waivable_as(job)
 }
 
 #[cfg(test)]
