@@ -34,7 +34,14 @@ pub(crate) fn start(
     tasks.spawn(absence::disks::run(context.clone()));
     tasks.spawn(absence::full_disk::run(context.clone()));
     tasks.spawn(access::run(context.clone()));
-    tasks.spawn(backup::run(context.clone(), calls.dumps, reads.dumps, links.snapshots.clone()));
+    let mirrors = files::Mirrors::default();
+    tasks.spawn(backup::run(
+        context.clone(),
+        calls.dumps,
+        reads.dumps,
+        links.snapshots.clone(),
+        mirrors.clone(),
+    ));
     tasks.spawn(certificates::run(context.clone(), links.certificate_claims.clone(), links.tls_keys.clone()));
     tasks.spawn(configuration::run(context.clone()));
     tasks.spawn(
@@ -51,7 +58,7 @@ pub(crate) fn start(
     let (permit_changes, permits) = watch::channel(());
     let orders =
         files::Orders { held: links.held.subscribe(), handovers: links.handovers.subscribe(), permits };
-    tasks.spawn(files::run(context.clone(), calls.files, reads.files, orders));
+    tasks.spawn(files::run(context.clone(), calls.files, reads.files, orders, mirrors));
     tasks.spawn(
         firewall::Keeper::new(
             context.clone(),

@@ -16,6 +16,7 @@ use crate::features::fence::attempts::Attempts;
 use crate::features::files::FilesSeen;
 use crate::features::files::handover::Obstacle;
 use crate::features::files::observed::OwnFiles;
+use crate::features::files::standstill::Standstills;
 use crate::features::firewall::FirewallSeen;
 use crate::features::firewall::observed::OwnFirewall;
 use crate::features::forwarding::ForwarderSeen;
@@ -140,6 +141,7 @@ pub(super) struct Features {
     pub(super) downtime: Downtime,
     pub(super) fence: Attempts,
     files: OwnFiles,
+    standstills: Standstills,
     firewall: OwnFirewall,
     integrity: OwnIntegrity,
     pub(super) jobs: OwnJobs,
@@ -203,6 +205,7 @@ impl Mesh {
                 Reaction { reports: features.databases.take(seen), ..Reaction::NONE }
             }
             Observation::Files { name, seen } => {
+                features.standstills.take(context.state, context.me, now, &name, &seen);
                 features.files.take(context, name, *seen);
                 Reaction::RECONSIDER
             }
@@ -326,7 +329,7 @@ impl Mesh {
             certificate_claim: features.certificates.claim(context, report.sequence - 1),
             databases: features.databases.seen(&self.state.site),
             backups: features.backups.seen(context),
-            files: features.files.seen(context),
+            files: features.standstills.marked(context.state, now, features.files.seen(context)),
             firewall: features.firewall.seen(),
             integrity: features.integrity.seen(),
             access: features.access.seen(context),

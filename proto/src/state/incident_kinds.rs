@@ -264,4 +264,16 @@ incident_kinds! {
         meaning: "the site does not work in the [rehearsal](releases.md#rehearsals) of a standby, so it would not after a takeover either",
         remedy: "`journalctl -u stead-rehearse` there has the application's errors. Repair the standby, and run `stead rehearse`",
     }
+    Standstill(name: Name) = "standstill" {
+        title: "the copy of {name} stands still",
+        urgency: Urgent, lines: First, ends: WithProblem,
+        meaning: "a standby has not had all changes of a [directory or database](mirrors.md#when-a-copy-stands-still) for over a minute, so a takeover would lose them",
+        remedy: "mend what `stead status` names",
+    }
+    FilesLost(name: Name) = "files-lost" {
+        title: "a takeover has lost changes of {name}",
+        urgency: Urgent, lines: First, ends: WithProblem,
+        meaning: "a server has taken over with a copy that [stood still](mirrors.md#when-a-copy-stands-still)",
+        remedy: "bring the former holder back. It sets the missing changes aside, and `stead status` says where",
+    }
 }

@@ -30,7 +30,6 @@ mod tree;
 mod watcher;
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::thread;
@@ -52,7 +51,8 @@ use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
 pub(crate) use databases::FIRST_DAMAGE;
 pub(crate) use job::Orders;
 use messages::{Answer, Question};
-pub(crate) use mirror::archive::UNPACK as UNPACK_MIRROR;
+pub(crate) use mirror::archive::{Archive as MirrorArchive, Mirrors};
+pub(crate) use mirror::proof::UNPACK as UNPACK_MIRROR;
 use replica::Replica;
 
 /// How often a thread that has ended is noticed.
@@ -96,6 +96,7 @@ pub(crate) async fn run(
     call: Call,
     mut asked: mpsc::Receiver<Asked>,
     mut orders: Orders,
+    mirrors: Mirrors,
 ) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
     let windows = job::Windows::default();
@@ -109,7 +110,12 @@ pub(crate) async fn run(
         for (name, spec) in &state.site.files {
             if !running.contains_key(name) && state.files_servers(name).contains(&context.me) {
                 match tokio::task::block_in_place(|| start(&context, &call, &orders, &windows, name, spec)) {
-                    Ok(started) => drop(running.insert(name.clone(), started)),
+                    Ok(started) => {
+                        if let (Shared::Mirror(offer), _) = &started {
+                            mirrors.add(name, offer);
+                        }
+                        running.insert(name.clone(), started);
+                    }
                     Err(error) => tracing::warn!(files = %name, %error, "cannot start a thread"),
                 }
             }
@@ -138,25 +144,16 @@ pub(crate) async fn run(
     }
 }
 
-/// A command that prints the local directory or database as a tar archive. For a mirror also a lock, to keep until it ends. Blocks.
-pub(crate) fn dump_command(
-    data_dir: &Path,
-    name: &Name,
-    spec: &FilesSpec,
-) -> Result<(Command, Option<File>), DumpError> {
+/// A command that prints the local directory or database as a tar archive. Not for a mirror. Blocks.
+pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, DumpError> {
     let path = Path::new(spec.directory());
     let unusable = |source| DumpError { path: path.into(), source };
     let tree = tree::Tree::open(path, spec.intake).map_err(unusable)?;
-    if let Some(mirror) = spec.mirror() {
-        let archive = mirror::archive::command(tree, mirror, &home(data_dir, name));
-        let (command, lock) = archive.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
-        return Ok((command, Some(lock)));
-    }
     let script = if spec.writer().is_some() { databases::archive_script(spec) } else { ARCHIVE.into() };
     let command = tree.command("/bin/sh", sandbox::Purpose::Archive);
     let mut command = command.map_err(|error| unusable(tree::Unusable::Unreadable(error)))?;
     command.args(["-c", &script, spec.path.rsplit('/').next().unwrap_or_default()]);
-    Ok((command, None))
+    Ok(command)
 }
 
 /// The part of the status about the programs that open this server's data, if they are less confined than they could be.

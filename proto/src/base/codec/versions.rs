@@ -373,6 +373,12 @@ pub const ADDED: &[Added] = &[
     Added { version: 22, to: "Site", name: "away" },
     Added { version: 22, to: "Rehearsed", name: "job_faults" },
     Added { version: 22, to: "UpkeepSeen", name: "failed_in_move" },
+    Added { version: 22, to: "FilesSeen", name: "standstill" },
+    Added { version: 22, to: "FilesSeen", name: "growth" },
+    Added { version: 22, to: "IncidentKind", name: "Standstill" },
+    Added { version: 22, to: "IncidentKind", name: "FilesLost" },
+    Added { version: 22, to: "Listing", name: "scope" },
+    Added { version: 22, to: "Chunk", name: "Age" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -270,12 +270,7 @@ fn a_volume_is_copied_and_archived_without_a_right_to_the_directories_above_it()
 
     let archive = || {
         other.runtime.block_on(async {
-            crate::features::files::dump_command("".as_ref(), &"shop".parse().unwrap(), &other.spec)
-                .unwrap()
-                .0
-                .output()
-                .await
-                .unwrap()
+            crate::features::files::dump_command(&other.spec).unwrap().output().await.unwrap()
         })
     };
     let made = archive();
