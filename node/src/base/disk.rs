@@ -87,6 +87,12 @@ pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether the disk of `path` has less room than stead leaves to the site.
+pub(crate) fn is_tight(path: &Path) -> bool {
+    let room = File::open(path).and_then(|file| ensure_room(&file, 0));
+    room.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+}
+
 /// The free bytes on the disk of `path`, or `None` if that cannot be told.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     total_and_free_bytes(path).map(|[_, free]| free)

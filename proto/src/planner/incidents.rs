@@ -233,6 +233,9 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Rehearsal(node) => release::planner::rehearsal_ending(state, inventory, *node),
         IncidentKind::Backup(name) => backup::planner::ending(state, inventory, name),
         IncidentKind::Files(name) => files::planner::ending(state, inventory, name),
+        IncidentKind::Standstill(name) | IncidentKind::FilesLost(name) => {
+            files::planner::standstill_ending(state, inventory, name)
+        }
         IncidentKind::ForwardingFailed(node) => forwarding::planner::ending(state, inventory, *node),
         IncidentKind::Certificate(node, name) => certificates::planner::ending(state, inventory, *node, name),
         IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),

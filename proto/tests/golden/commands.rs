@@ -132,6 +132,8 @@ fn matters() -> [(&'static str, IncidentKind); 43] {
         Quarantined(NodeId(300));
         OlderRelease(NodeId(300));
         Rehearsal(NodeId(300));
+        Standstill(name("up"));
+        FilesLost(name("up"));
     )
 }
 

@@ -1,8 +1,10 @@
 //! Samples of directories: their settings, entries and reports.
 
 use stead_proto::features::files::brake::{Contents, FilesAnswer, FilesOrder, FilesRequest, LastingRows};
+use stead_proto::features::files::outlook::Growth;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
 use stead_proto::features::files::sqlite::Version;
+use stead_proto::features::files::standstill::Standstill;
 use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Omitted};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
@@ -25,7 +27,7 @@ pub(crate) fn seen() -> FilesSeen {
         problem: Some("is full".into()),
         is_held: false,
         answer: None,
-        omitted: Vec::new(),
+        ..FilesSeen::default()
     }
 }
 
@@ -67,6 +69,12 @@ pub(crate) fn add(samples: &mut Samples) {
         LIMIT,
     );
     samples.add("files::FilesSeen", seen(), LIMIT);
+    for (variant, standstill) in every!(Standstill: Lasts { ms: 70_000 }; Lost { ms: 70_000 };) {
+        let standing = FilesSeen { standstill: Some(standstill), ..seen() };
+        samples.add(&format!("files::FilesSeen::standstill {variant}"), standing, LIMIT);
+    }
+    let growth = Growth { entries_per_day: 300, large_database: Some("shop.db".into()) };
+    samples.add("files::FilesSeen::growth", FilesSeen { growth, ..seen() }, LIMIT);
     let held = FilesSeen { is_held: true, answer: Some((251, FilesAnswer::Done)), ..seen() };
     let request = FilesRequest { index: 251, unix_ms: UNIX_MS, order: FilesOrder::Reject };
     let answers =

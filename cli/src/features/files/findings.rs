@@ -2,8 +2,15 @@
 
 use super::json::{Files, FilesKind};
 use crate::findings::Facts;
-use crate::json::Severity::{Fault, Risk, Unchecked};
+use crate::json::Severity::{Advice, Fault, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind};
+use crate::words::terminal_safe;
+use std::collections::BTreeSet;
+use stead_proto::features::files::FilesSeen;
+use stead_proto::features::files::spec::FilesSpec;
+use stead_proto::id::Name;
+use stead_proto::incident::IncidentKind;
+use stead_proto::limits::FILES_MAX;
 
 pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -31,5 +38,57 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Unchecked.finding(Kind::Files, format!("{text}.")).about(name).on(node));
         }
     }
+    found.extend(near_limits(facts));
+    found.extend(facts.of_incidents(Fault, Kind::Files, |kind| {
+        matches!(kind, IncidentKind::Standstill(_) | IncidentKind::FilesLost(_))
+    }));
     found
+}
+
+/// The directories that stead would stop copying, in whole or in part, if they grew a little more.
+fn near_limits(facts: &Facts<'_>) -> Vec<Finding> {
+    let away_ms =
+        facts.absence.map_or(0, |absence| absence.until.unix_ms.saturating_sub(absence.now_unix_ms));
+    // Until then all is copied, so only an absence makes it a risk.
+    let severity = if facts.absence.is_some() { Risk } else { Advice };
+    let mut found = Vec::new();
+    for (name, spec) in &facts.state.site.files {
+        let on_servers = facts.statuses().filter_map(|(_, status)| status.own.files.get(name));
+        let mut limits = BTreeSet::new();
+        for seen in on_servers {
+            limits.extend(limits_ahead(name, spec, seen, away_ms));
+        }
+        for (text, remedy) in limits {
+            found.push(severity.finding(Kind::Files, text).remedy(remedy).about(name.as_str()));
+        }
+    }
+    found
+}
+
+/// Each with its remedy.
+fn limits_ahead(name: &Name, spec: &FilesSpec, seen: &FilesSeen, away_ms: u64) -> Vec<(String, String)> {
+    let mut limits = Vec::new();
+    let divide = "Delete what you do not need, or move a part into a directory with a section of its own.";
+    if seen.outgrows_entries_within(away_ms) {
+        let text = format!(
+            "{name} is about to reach the limit of {FILES_MAX} entries. Beyond that, its files are no longer copied."
+        );
+        limits.push((text, divide.into()));
+    }
+    if spec.mirror().is_some() && seen.is_near_mirror_bytes_max() {
+        let text = format!(
+            "{name} is about to reach the limit of 500 GB. Beyond that, its files are no longer copied."
+        );
+        limits.push((text, divide.into()));
+    }
+    if let Some(database) = seen.growth.large_database.as_deref().map(terminal_safe) {
+        let text = format!(
+            "The SQLite database {database:?} is too large for the mirror {name}, which cannot copy it while it is busy."
+        );
+        let remedy = format!(
+            "Add it and its -wal, -shm and -journal files to `exclude` of [files.{name}], and give it a `sqlite` section. See docs/files.md."
+        );
+        limits.push((text, remedy));
+    }
+    limits
 }

@@ -12,11 +12,13 @@ pub mod handover;
 pub mod history;
 pub mod mirror;
 pub(crate) mod observed;
+pub mod outlook;
 mod path;
 pub(crate) mod planner;
 pub mod scripts;
 pub mod spec;
 pub mod sqlite;
+pub mod standstill;
 mod state;
 pub mod undo;
 
@@ -27,7 +29,9 @@ use crate::codec::versions::{MeshVersion, is_default};
 use crate::id::NodeId;
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use brake::FilesAnswer;
+use outlook::Growth;
 use serde::{Deserialize, Serialize};
+use standstill::Standstill;
 
 /// The first version whose servers send empty directories, and only the changed chunks of a file.
 pub const DIFFERENCES_SINCE: MeshVersion = MeshVersion(18);
@@ -52,7 +56,8 @@ pub struct FilesSeen {
     pub skipped: u32,
     /// Changes of other servers that it knows of, and has yet to copy.
     pub waiting: u32,
-    /// For each peer that it has ever caught up with: how much older than the last contact that state is.
+    /// For each peer that it has ever caught up with: the changes of so many last milliseconds may be missing here.
+    /// If the peer is lost, they may be counted up to the last contact.
     pub behind_ms: BTreeMap<NodeId, u32>,
     /// What is wrong and what to do. It completes a sentence that begins with the server's name.
     pub problem: Option<String>,
@@ -65,6 +70,10 @@ pub struct FilesSeen {
     /// The first of the skipped entries that the site does not acknowledge.
     #[serde(default, skip_serializing_if = "is_default")]
     pub omitted: Vec<Omitted>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub standstill: Option<Standstill>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub growth: Growth,
 }
 
 impl FilesSeen {

@@ -36,6 +36,14 @@ impl Accounts {
         Self { users, groups }
     }
 
+    pub(super) fn user_name(&self, id: u32) -> Option<&str> {
+        self.users.get(&id).map(String::as_str)
+    }
+
+    pub(super) fn group_name(&self, id: u32) -> Option<&str> {
+        self.groups.get(&id).map(String::as_str)
+    }
+
     /// Changes the ids in a manifest of a peer with the accounts `its`. Returns the paths with an account that is missing here.
     pub(super) fn translate(&self, its: &Self, manifest: &mut Manifest) -> Vec<Vec<u8>> {
         let (users, groups) = (ids(&its.users, &self.users), ids(&its.groups, &self.groups));

@@ -1,124 +1,187 @@
-//! The backup of a mirror. A standby takes no snapshot while `tar` reads.
+//! The backup of a mirror: a thread [pins](super::pin) a snapshot, and [writes it](super::tar_stream) as a tar archive.
 //!
-//! **Invariant.** An archive is of one instant: it fails if anything has changed meanwhile.
+//! **Invariant.** An archive has all that was written before it was asked for, or else tells its age.
 
-use std::fs::{self, File};
-use std::io;
-use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
 
-use stead_proto::features::files::spec::{Mirror, Owners};
-use tokio::process::Command;
+use stead_proto::features::files::standstill::Age;
+use stead_proto::id::Name;
+use tokio::sync::mpsc;
 
-use super::attribute_totals::Totals;
-use crate::base::clock;
-use crate::features::files::sandbox::{Purpose, User};
-use crate::features::files::tree::Tree;
+use super::offer::{Offer, Offered, Snapshot};
+use super::pin::{Pin, Saved};
+use super::tar_stream;
+use crate::base::sys;
 
-/// Its time is when the directory was last whole and current. A backup holds a shared lock on it.
-const MARKER: &str = "current";
-const AGE_MAX: Duration = Duration::from_secs(1_800);
-/// The kernel's times lag behind the clock by less. So this pause keeps the changes before a backup apart from those during it.
-const TICK_MAX: Duration = Duration::from_millis(50);
-/// Defines `describe OWNERS EXPRESSION…`, which prints a checksum of the entries that `find` gets with that expression: their names, kinds,
-/// modes, times, sizes, and links of both kinds. `OWNERS` has how many belong to each. Archives have that checksum, so it does not change.
-/// `tar` stores no socket, and no hard link of a pipe.
-const DESCRIBE_TREE: &str = r#"
-describe() {
-    owners=$1; shift
-    find . "$@" ! -type s \( -type p -printf '0 ' -o -printf '%i ' \) -printf '%p %y %m %Ts %l' \
-        \( -type f -printf '%s\0' -o -printf '\0' \) $for_each | sort -z -S 400M -t ' ' -k 2 |
-        tr '\n\0' '?\n' | { awk '{ if (!($1 in first)) first[$1] = NR; $1 = first[$1]; print }'; echo "$owners"; } | sha256sum | cut -c -64
-}
-"#;
-/// Gets an option for the owners, and the excluded paths. Those are plain, so the shell may split them.
-const SCRIPT: &str = r#"set -f; for path; do not_read="$not_read --exclude=./$path" not_checked="$not_checked -path ./$path -o"; done
-left_out="( $not_checked -name .stead-* ) -prune -o"
-checksum=$(describe "$(find . $left_out ! -type s -printf '%U/%G\n' | sort -S 400M | uniq -c)" $left_out)
-tar --create --pax-option="comment=stead-tree-$checksum-attributes-$ATTRIBUTES,globexthdr.name=GlobalHead,globexthdr.mtime=0" \
-    --sort=name --format=posix --pax-option=delete=atime,delete=ctime,exthdr.name=%d/PaxHeaders/%f --sparse --acls \
-    --xattrs --xattrs-include='user.*' --warning=no-file-ignored --warning=no-file-changed $0 --exclude='.stead-*' --anchored $not_read . || [ $? = 1 ] || exit
-changed=$(find . $left_out -newerct "@$BEGUN" -print -quit) && [ -z "$changed" ] && exit
-echo 'error: the directory has changed during the backup. Only a standby can keep it still' >&2; exit 1"#;
-/// The parts of a script that unpacks its input, enters the result, and fails unless that has the checksum in the archive's first header.
-/// Only root could give files away, so the owners are those that `tar` lists. So are the ACLs, which may name accounts that this server lacks,
-/// and the attributes. Older archives have no [`Totals`] of those.
-pub(crate) const UNPACK: [&str; 2] = [
-    DESCRIBE_TREE,
-    r#"dd bs=1024 count=1 iflag=fullblock status=none > header
-mkdir tree; mkfifo copy
-{ tar --list -vv --acls --xattrs --xattrs-include='user.*' 2> /dev/null || true; cat > /dev/null; } < copy | awk -F , '
-    /^  a: / { for (n = 1; n <= NF; n++) named += ($n !~ /::/) }
-    /^  x: / { attributes++; bytes += substr($0, 6, index(substr($0, 6), " ")) }
-    END { printf "%.0f-%.0f-%.0f\n", named, attributes, bytes }' > totals &
-cat header - | tee copy | {
-    tar --extract --directory tree --same-permissions --no-same-owner --numeric-owner --delay-directory-restore --warning=no-timestamp -vv > list
-    cat > /dev/null
-}
-wait $!; rm copy
-if wanted=$(grep -aoE 'stead-tree-[0-9a-f]{64}-attributes-[0-9-]+' header) && [ "${wanted#*-attributes-}" != "$(cat totals)" ]; then
-    echo 'error: the ACLs or attributes differ from those that were backed up' >&2
-    exit 1
-fi
-cd tree
-for_each='-type d ! -perm -500 -exec chmod u+rx {} ;'
-found=$(describe "$(cut -d ' ' -f 2 ../list | sort | uniq -c)")
-if wanted=$(grep -aoE 'comment=stead-tree-[0-9a-f]{64}' ../header) && [ "${wanted##*-}" != "$found" ]; then
-    echo 'error: the unpacked files differ from those that were backed up' >&2
-    exit 1
-fi
-chmod -R u+rw .
-"#,
-];
+/// How long a backup waits for a snapshot that is as new as its request.
+const CURRENT_WITHIN: Duration = Duration::from_secs(40);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Each try saves only what has changed since the last.
+const TRIES_MAX: usize = 8;
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Blocks.
-pub(in crate::features::files) fn command(
-    tree: Tree,
-    mirror: &Mirror,
-    home: &Path,
-) -> io::Result<(Command, File)> {
-    let marker = File::open(home.join(MARKER)).ok();
-    let is_current = |marker: &File| {
-        let at = marker.lock_shared().and_then(|()| marker.metadata()?.modified());
-        at.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < AGE_MAX))
-    };
-    let marker =
-        marker.filter(is_current).ok_or_else(|| io::Error::other("this server's copy is not current"))?;
-    let root = User { id: 0, group: 0, other_groups: Vec::new() };
-    let mut command = tree.command_of(&root, "/bin/sh", Purpose::Archive)?;
-    let owners = if mirror.owners == Owners::Numbers { "--numeric-owner" } else { "" };
-    command.args(["-c", &[DESCRIBE_TREE, SCRIPT].concat(), owners]).args(&mirror.exclude);
+/// The mirrors of this server. Its clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Mirrors(Arc<Mutex<BTreeMap<Name, Weak<Offer>>>>);
 
-    let begun_ms = clock::unix_ms() + 1;
-    std::thread::sleep(TICK_MAX);
-    command.env("BEGUN", format!("{}.{:03}", begun_ms / 1_000, begun_ms % 1_000));
-    command.env("ATTRIBUTES", Totals::of(tree.into_top(), &mirror.exclude)?.to_string());
-    Ok((command, marker))
+/// An archive on its way. Dropping it ends the thread, and frees the pin.
+pub(crate) struct Archive {
+    messages: mpsc::Receiver<io::Result<Message>>,
+    age: Age,
 }
 
-/// The marker, for the thread of the mirror.
-pub(super) struct Marker(File);
+enum Message {
+    Age(Age),
+    Data(Vec<u8>),
+    End,
+}
 
-impl Marker {
-    pub(super) fn open(home: &Path) -> io::Result<Self> {
-        crate::features::files::trash::make_directory(home)?;
-        let is_new = !home.join(MARKER).exists();
-        let marker = Self(fs::OpenOptions::new().create(true).append(true).open(home.join(MARKER))?);
-        if is_new {
-            marker.set_current(None)?;
+/// The thread's end of an [`Archive`].
+struct Output(mpsc::Sender<io::Result<Message>>);
+
+/// One backup's wish for a snapshot.
+pub(super) struct Request<'a> {
+    pub(super) asked_at: Instant,
+    pub(super) patience: Duration,
+    pub(super) is_wanted: &'a dyn Fn() -> bool,
+}
+
+impl Mirrors {
+    pub(in crate::features::files) fn add(&self, name: &Name, offer: &Arc<Offer>) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, offer| offer.strong_count() > 0);
+        all.insert(name.clone(), Arc::downgrade(offer));
+    }
+
+    pub(crate) fn archive(&self, name: &Name) -> io::Result<Archive> {
+        let offer = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).and_then(Weak::upgrade);
+        let offer = offer.ok_or_else(no_copy)?;
+        let (sender, messages) = mpsc::channel(1);
+        let asked_at = Instant::now();
+        thread::Builder::new().name("stead-archive".into()).spawn(move || {
+            sys::lower_thread_priority();
+            let written = write(&offer, asked_at, Output(sender.clone()));
+            // It fails only if nobody reads any more.
+            let _ = sender.blocking_send(written.map(|()| Message::End));
+        })?;
+        Ok(Archive { messages, age: Age::default() })
+    }
+}
+
+impl Archive {
+    /// `None` once it is complete.
+    pub(crate) async fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
+        loop {
+            match self.messages.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?? {
+                Message::Age(age) => self.age = age,
+                Message::Data(data) => return Ok(Some(data)),
+                Message::End => return Ok(None),
+            }
         }
-        Ok(marker)
     }
 
-    /// Returns `false` during a backup. Otherwise none begins until this is dropped.
-    pub(super) fn try_lock(&self) -> bool {
-        self.0.try_lock().is_ok()
+    /// It is known after the first read.
+    pub(crate) const fn age(&self) -> Age {
+        self.age
+    }
+}
+
+fn write(offer: &Offer, asked_at: Instant, output: Output) -> io::Result<()> {
+    let request = Request { asked_at, patience: CURRENT_WITHIN, is_wanted: &|| !output.0.is_closed() };
+    let (pin, age) = request.pin(offer)?;
+    output.send(Message::Age(age))?;
+    let accounts = offer.lock().accounts.clone();
+    let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
+    tar_stream::write(offer, &pin, &accounts, &mut output)?;
+    output.flush()
+}
+
+impl Request<'_> {
+    pub(super) fn pin(&self, offer: &Offer) -> io::Result<(Arc<Pin>, Age)> {
+        self.wait_for(offer, |offered| self.is_settled(offered).then_some(()));
+        let mut saved = Saved::new(&offer.home);
+        let mut tried: Option<Snapshot> = None;
+        for _ in 0..TRIES_MAX {
+            let is_new =
+                |snapshot: &Snapshot| tried.as_ref().is_none_or(|tried| tried.version != snapshot.version);
+            let found = self.wait_for(offer, |offered| {
+                let snapshot = offered.snapshot.clone().filter(is_new)?;
+                // Under the same lock, so that no switch comes between.
+                let pin = Arc::new(Pin::new(snapshot, &offer.home));
+                offered.pins.add(&pin);
+                Some((pin, self.age_of(offered)))
+            });
+            let Some((pin, age)) = found else { break };
+            let age = age.ok_or_else(no_copy)?;
+            if !pin.snapshot.is_original {
+                return Ok((pin, age));
+            }
+            if !pin.snapshot.scope.is_whole() {
+                return Err(io::Error::other("it gets no snapshot of all files. `stead status` says why"));
+            }
+            let reserve = offer.lock().reserve;
+            if saved.reserve(offer, &pin.snapshot, reserve) {
+                pin.keep(saved);
+                return Ok((pin, age));
+            }
+            tried = Some(pin.snapshot.clone());
+        }
+        if tried.is_none() {
+            return Err(no_copy());
+        }
+        Err(io::Error::other(
+            "its files change faster than it gets snapshots of them. `stead status` says why",
+        ))
     }
 
-    /// `None` if the directory is not whole.
-    pub(super) fn set_current(&self, age: Option<Duration>) -> io::Result<()> {
-        self.0.set_modified(
-            age.and_then(|age| SystemTime::now().checked_sub(age)).unwrap_or(SystemTime::UNIX_EPOCH),
-        )
+    /// Whether the copy is as new as this request, or so old that it will hardly be soon.
+    fn is_settled(&self, offered: &Offered) -> bool {
+        offered.current_at.is_some_and(|at| at >= self.asked_at || at + self.patience < self.asked_at)
+    }
+
+    /// `None` if this server has not caught up since its agent started.
+    fn age_of(&self, offered: &Offered) -> Option<Age> {
+        if offered.has_older_part {
+            return Some(Age::PartlyOld);
+        }
+        let age = self.asked_at.saturating_duration_since(offered.current_at?);
+        Some(Age::Ms(age.as_millis().try_into().unwrap_or(u64::MAX)))
+    }
+
+    fn wait_for<T>(&self, offer: &Offer, mut look: impl FnMut(&mut Offered) -> Option<T>) -> Option<T> {
+        let end = Instant::now() + self.patience;
+        loop {
+            let found = look(&mut offer.lock());
+            if found.is_some() || Instant::now() >= end || !(self.is_wanted)() {
+                return found;
+            }
+            thread::sleep(LOOK_EVERY);
+        }
+    }
+}
+
+fn no_copy() -> io::Error {
+    io::Error::other("its copy is not current. `stead status` says why")
+}
+
+impl Output {
+    fn send(&self, message: Message) -> io::Result<()> {
+        self.0.blocking_send(Ok(message)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let chunk = data.chunks(CHUNK_BYTES).next().unwrap_or_default();
+        self.send(Message::Data(chunk.into()))?;
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

@@ -16,9 +16,10 @@ use stead_proto::id::NodeId;
 use super::disk::key_of;
 use super::history::History;
 use super::loss::LostFiles;
-use super::manifest::{self, Hash, Manifest};
+use super::manifest::{self, Hash, Manifest, STANDBY_FACTOR};
 use super::offer::{Offer, Snapshot};
 use super::scanner::{Pass, Scanner};
+use super::scope::Scope;
 use super::staging::{self, Staging, Switch};
 use crate::base::{clock, replace};
 use crate::features::files::tree::Tree;
@@ -27,6 +28,8 @@ use crate::features::files::watcher::Paths;
 const RECORD: &str = "mirror";
 const CACHE: &str = "hashes";
 const BRAKE: &str = "brake";
+/// Exists while the other servers may lack changes that are older than the last snapshot that they took from here.
+const DIVIDED: &str = "divided";
 /// Each has less to read than the one before.
 const PASSES_MAX: usize = 3;
 
@@ -42,6 +45,8 @@ pub(super) struct Settings {
     pub(super) seed: PathBuf,
     pub(super) exclude: Paths,
     pub(super) intake: Intake,
+    /// Of a snapshot that the holder takes.
+    pub(super) entries_max: usize,
 }
 
 /// What outlasts a power cut. Its format does not change.
@@ -68,6 +73,7 @@ pub(super) struct Present {
     pub(super) manifest: Arc<Manifest>,
     pub(super) digest: Hash,
     pub(super) amount: Amount,
+    pub(super) scope: Scope,
     pub(super) seen_at: Instant,
     seen_unix_ms: u64,
 }
@@ -123,26 +129,42 @@ impl LocalCopy {
 
     /// Makes one pass. Returns whether that has found a state of one instant, which [`Self::conclude`] must then take.
     pub(super) fn pass(&mut self, processes: &[u32], paused_until: Option<Instant>) -> io::Result<bool> {
+        self.pass_up_to(self.settings.entries_max, processes, paused_until)
+    }
+
+    fn pass_up_to(
+        &mut self,
+        entries_max: usize,
+        processes: &[u32],
+        paused_until: Option<Instant>,
+    ) -> io::Result<bool> {
         let (offer, is_original) = (self.offer.clone(), self.record.is_original);
         let scanner = self.scanner()?;
         // In the first pass, all blocks are new.
         let spool = (is_original && scanner.busy.is_some()).then_some(&offer.spool);
         scanner.doubt(std::mem::take(&mut offer.lock().outdated));
-        scanner.pass(Pass { processes, spool, paused_until })
+        scanner.pass(Pass { processes, spool, paused_until, entries_max })
     }
 
     /// The last pass began at `seen_at`.
     pub(super) fn conclude(&mut self, seen_at: Instant) -> io::Result<()> {
         let seen_unix_ms =
             clock::unix_ms().saturating_sub(seen_at.elapsed().as_millis().try_into().unwrap_or(0));
-        let manifest = self.scanner.as_mut().ok_or(io::ErrorKind::NotFound)?.manifest()?;
+        let scanner = self.scanner.as_mut().ok_or(io::ErrorKind::NotFound)?;
+        let (manifest, scope) = (scanner.manifest()?, scanner.scope().clone());
+        let divided = self.settings.home.join(DIVIDED);
+        if !scope.is_whole() && !divided.exists() {
+            // With a full disk here, the standby's copy matters most.
+            let _ = store(&self.settings.home, DIVIDED, &());
+        }
         self.present =
             Some(match self.present.take().filter(|last| Arc::ptr_eq(&last.manifest, &manifest)) {
-                Some(last) => Present { seen_at, seen_unix_ms, ..last },
+                Some(last) => Present { scope, seen_at, seen_unix_ms, ..last },
                 None => Present {
                     digest: manifest.digest()?,
                     amount: manifest.amount(),
                     manifest,
+                    scope,
                     seen_at,
                     seen_unix_ms,
                 },
@@ -153,9 +175,10 @@ impl LocalCopy {
     /// Looks at a directory that nothing should write to.
     pub(super) fn look(&mut self) -> io::Result<Present> {
         self.finish_switch(&mut || Ok(()))?;
+        self.scanner()?.set_scope(Scope::Whole);
         for _ in 0..PASSES_MAX {
             let begun = Instant::now();
-            if self.pass(&[], None)? {
+            if self.pass_up_to(STANDBY_FACTOR * self.settings.entries_max, &[], None)? {
                 self.conclude(begun)?;
                 self.update_offer();
                 return Ok(self.present.clone().expect("it was just concluded"));
@@ -183,10 +206,11 @@ impl LocalCopy {
     /// Offers the present state of the original. Returns whether that is a new one.
     pub(super) fn publish(&mut self) -> bool {
         let (Some(present), Some(version)) = (&self.present, &mut self.record.version) else { return false };
-        let last = self.offer.lock().snapshot.clone().map(|snapshot| snapshot.manifest);
-        let differs = |last: Arc<Manifest>| {
-            (&last.top, &last.excluded_directories)
-                != (&present.manifest.top, &present.manifest.excluded_directories)
+        let last = self.offer.lock().snapshot.clone();
+        let differs = |last: Snapshot| {
+            last.scope != present.scope
+                || last.manifest.top != present.manifest.top
+                || last.manifest.excluded_directories != present.manifest.excluded_directories
         };
         let is_new = present.digest != self.record.digest || last.is_some_and(differs);
         if is_new {
@@ -203,7 +227,9 @@ impl LocalCopy {
         let top = self.scanner()?.top.clone();
         let Some(switch) = &self.record.switch else { return Ok(()) };
         self.present = None;
+        let switching = self.offer.lock_switch();
         switch.run(&top, step)?;
+        drop(switching);
         let switch = self.record.switch.take();
         self.record.switched_unix_ms = clock::unix_ms();
         // Otherwise the next agent would repeat it, over the application's changes.
@@ -228,6 +254,25 @@ impl LocalCopy {
         }
     }
 
+    /// Whether it has offered snapshots that lack a part, and no other server is known to have that.
+    pub(super) fn was_divided(&self) -> bool {
+        self.settings.home.join(DIVIDED).exists()
+    }
+
+    pub(super) fn forget_division(&self) {
+        // If it stays, a few more files are set aside than need be.
+        let _ = std::fs::remove_file(self.settings.home.join(DIVIDED));
+    }
+
+    /// Deletes what was collected for the next snapshot. A switch that has begun keeps its files.
+    pub(super) fn give_up_staging(&mut self) -> io::Result<()> {
+        if self.record.switch.is_some() {
+            return Ok(());
+        }
+        self.staging = None;
+        staging::remove(&self.scanner()?.top)
+    }
+
     pub(super) fn store_cache(&self) -> io::Result<()> {
         self.scanner.as_ref().map_or(Ok(()), |scanner| store(&self.settings.home, CACHE, &scanner.cache()))
     }
@@ -244,9 +289,14 @@ impl LocalCopy {
         offered.state.get_or_insert_default().version.clone_from(&self.record.version);
         match (&self.record.version, &self.present, &self.scanner) {
             (Some(version), Some(present), Some(scanner)) if self.is_whole() => {
-                let (manifest, top) = (present.manifest.clone(), scanner.top.clone());
-                offered.snapshot =
-                    Some(Snapshot { version: version.clone(), manifest, top, seen_at: present.seen_at });
+                offered.snapshot = Some(Snapshot {
+                    version: version.clone(),
+                    manifest: present.manifest.clone(),
+                    top: scanner.top.clone(),
+                    seen_at: present.seen_at,
+                    scope: present.scope.clone(),
+                    is_original: self.record.is_original,
+                });
             }
             _ => offered.snapshot = None,
         }

@@ -10,6 +10,7 @@ use super::accounts::Accounts;
 use super::manifest::{self, Block, ENCODED_BYTES_MAX, Manifest};
 use super::offer::Listing;
 use super::plan::Replacement;
+use super::scope::Scope;
 use super::staging::Staging;
 use crate::features::files::messages::{Answer, BlockAt, CHUNK_BYTES, Question, Wanted, in_one_answer};
 use crate::features::files::peer::{AHEAD_MAX, Peer};
@@ -20,6 +21,7 @@ pub(super) struct Listed {
     pub(super) version: Version,
     pub(super) manifest: Manifest,
     pub(super) accounts: Accounts,
+    pub(super) scope: Scope,
 }
 
 /// With the `last` one, only the difference travels.
@@ -79,14 +81,14 @@ fn list(peer: &dyn Peer, wanted: Wanted, last: Option<Listed>) -> io::Result<Lis
             Some(_) | None => return Err(silent()),
         }
     }
-    let Listing { since, difference, version, accounts, .. } =
+    let Listing { since, difference, version, accounts, scope, .. } =
         manifest::decode(&encoded).ok_or_else(invalid)?;
     let mut manifest = match since {
         Some(since) => last.filter(|last| last.id == since).ok_or_else(invalid)?.manifest,
         None => Manifest::default(),
     };
     manifest.advance(difference);
-    if manifest.is_valid() { Ok(Listed { id, version, manifest, accounts }) } else { Err(invalid()) }
+    if manifest.is_valid() { Ok(Listed { id, version, manifest, accounts, scope }) } else { Err(invalid()) }
 }
 
 fn silent() -> io::Error {

@@ -14,6 +14,7 @@ use super::manifest::{self, Hash, Manifest};
 use crate::base::disk::{ensure_room, free_bytes};
 use crate::base::{clock, replace};
 use crate::features::files::trash::make_directory;
+use crate::features::files::tree::length;
 
 #[derive(Clone)]
 pub(super) struct History {
@@ -51,7 +52,21 @@ impl History {
     /// `present` is what the directory has had since that time.
     pub(super) fn add(&self, present: &Manifest, since_unix_ms: u64) -> io::Result<()> {
         let unix_ms = since_unix_ms.max(self.times().last().map_or(0, |latest| latest + 1));
-        replace::private_file(&self.states.join(unix_ms.to_string()), manifest::encode(present)?.as_slice())
+        let encoded = manifest::encode(present)?;
+        make_directory(&self.states)?;
+        ensure_room(&File::open(&self.states)?, length(&encoded))?;
+        replace::private_file(&self.states.join(unix_ms.to_string()), encoded.as_slice())
+    }
+
+    /// Deletes the older half of the states, or the last one. Returns whether there was any.
+    pub(super) fn give_up_oldest(&mut self) -> io::Result<bool> {
+        let times = self.times();
+        for time in times.iter().take(times.len().div_ceil(2)) {
+            fs::remove_file(self.states.join(time.to_string()))?;
+        }
+        self.delete_unused_blocks()?;
+        self.latest = None;
+        Ok(!times.is_empty())
     }
 
     /// Comes before the directory changes from `old` to `new`.

@@ -20,6 +20,8 @@ use crate::base::attributes::is_of_application;
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 /// Enough for the blocks of 500 GB.
 pub(super) const ENCODED_BYTES_MAX: usize = 256 << 20;
+/// A standby copes with so many times the entries that the holder copies. So one that has outgrown the limit as the holder can follow.
+pub(super) const STANDBY_FACTOR: usize = 2;
 /// Setuid and setgid.
 pub(super) const PRIVILEGED_BITS: u32 = 0o6000;
 
@@ -146,7 +148,7 @@ impl Manifest {
                 }
         };
         let mut directories = self.excluded_directories.values().chain([&self.top]);
-        self.entries.len() <= FILES_MAX
+        self.entries.len() <= STANDBY_FACTOR * FILES_MAX
             && self.entries.iter().all(is_valid_entry)
             && directories.all(|inode| inode.kind == Kind::Directory && inode.is_valid())
     }

@@ -5,28 +5,34 @@
 
 mod accounts;
 pub(super) mod archive;
-mod attribute_totals;
 mod capture;
 mod contents;
 mod copy;
 mod disk;
 mod fetch;
+mod growth;
 mod history;
 mod inspection;
 mod loss;
 mod manifest;
+mod narrowing;
 mod offer;
 mod open_files;
 mod parallel;
 mod peers;
+mod pin;
 mod plan;
+pub(super) mod proof;
 mod report;
 mod requests;
+mod room;
 mod root_inputs;
 mod scanner;
+mod scope;
 mod spool;
 mod staging;
 mod take;
+mod tar_stream;
 #[cfg(test)]
 mod tests;
 
@@ -36,23 +42,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use stead_proto::codec::versions::MeshVersion;
 use stead_proto::features::files::handover::{Obstacle, Round, Sending};
 use stead_proto::features::files::mirror::{Facts, HELD_FOR, Role, Step};
+use stead_proto::features::files::outlook::Growth;
 use stead_proto::features::files::spec::{Mirror, Owners};
 use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::FILES_MAX;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
 use super::job::{CURRENT_FOR, Job, Remote, SILENCE_LASTS_AFTER};
-use super::trash::Trash;
+use super::trash::{self, Trash};
 use crate::base::clock;
 use crate::features::jobs::{self, Writers};
 use accounts::Accounts;
-use archive::Marker;
-use capture::Capture;
+use capture::{Capture, Captured};
 use copy::{LocalCopy, Settings};
 use fetch::Listed;
 use inspection::Inspection;
+use narrowing::{Demand, Narrowing};
 pub(super) use offer::Offer;
 use peers::Peers;
 use scanner::Scanner;
@@ -74,6 +83,9 @@ const CATCH_UP_EXTRA: Duration = Duration::from_secs(110);
 /// At first or on a full disk, and later.
 const TIDY_EVERY: [Duration; 2] = [Duration::from_secs(150), Duration::from_secs(1_800)];
 const ROOT_INPUTS_EVERY: Duration = Duration::from_secs(60);
+const MEASURE_GROWTH_EVERY: Duration = Duration::from_secs(10);
+/// The first version whose servers understand a snapshot that lacks a part.
+const SCOPES_SINCE: MeshVersion = MeshVersion(22);
 
 struct Mirroring<'a> {
     job: &'a Job,
@@ -83,6 +95,15 @@ struct Mirroring<'a> {
     writers: Writers,
     peers: Peers,
     capture: Capture,
+    narrowing: Narrowing,
+    /// When the last snapshot of everything was taken here.
+    whole_at: Option<Instant>,
+    /// With the time at which it was measured.
+    growth: Option<(Instant, Growth)>,
+    /// Whether the log has named another holder since the jobs last began here.
+    has_seen_other_holder: bool,
+    /// The last one by this server, until all other servers have answered again.
+    takeover: Option<Takeover>,
     inspection: Inspection<'a>,
     /// Those of this server, as of this round.
     accounts: Accounts,
@@ -103,6 +124,13 @@ struct Mirroring<'a> {
     rest_until: Instant,
 }
 
+#[derive(Clone, Copy)]
+struct Takeover {
+    at: Instant,
+    /// The changes of so long before may be missing.
+    lost: Duration,
+}
+
 /// What a server remembers from one snapshot that it takes to the next.
 #[derive(Default)]
 struct Following {
@@ -115,7 +143,6 @@ struct Following {
     accounts: Option<Accounts>,
     without_account: Vec<Vec<u8>>,
     root_inputs_checked_at: Option<Instant>,
-    waits_for_backup: bool,
 }
 
 /// Ends when the settings change, or the agent ends.
@@ -127,6 +154,9 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: Arc<Offer>, home: &Path) 
         let result = mirroring.round();
         let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
         job.report(mirroring.seen(result.err()), &mut problem);
+        if let Err(error) = room::give_up(&mut mirroring.copy, crate::base::disk::is_tight) {
+            tracing::debug!(files = %job.name, %error, "cannot make room");
+        }
         let [soonest, latest] = TIDY_EVERY;
         let tidy_after =
             if is_full { soonest } else { (mirroring.peers.since.elapsed() / 2).clamp(soonest, latest) };
@@ -162,6 +192,7 @@ impl<'a> Mirroring<'a> {
                 .filter_map(|path| path.as_bytes().to_vec().try_into().ok())
                 .collect(),
             intake: job.spec.intake,
+            entries_max: FILES_MAX,
         };
         let now = Instant::now();
         Self {
@@ -172,6 +203,11 @@ impl<'a> Mirroring<'a> {
             writers: Writers::new(&job.context.run_dir, &spec.endpoint, &job.name),
             peers: Peers::new(),
             capture: Capture::new(),
+            narrowing: Narrowing::new(),
+            whole_at: None,
+            growth: None,
+            has_seen_other_holder: false,
+            takeover: None,
             inspection: Inspection::new(&job.spec, home),
             accounts: Accounts::default(),
             are_jobs_running: false,
@@ -206,8 +242,7 @@ impl<'a> Mirroring<'a> {
         if self.role == Role::Writer {
             self.peers.note_original();
         } else {
-            self.peers
-                .note_copy(self.copy.usable_version().filter(|_| self.copy.is_whole()), 2 * self.job.half());
+            self.note_copy();
         }
         self.inspection.run(&self.copy, self.role == Role::Writer && self.job.has_suspect_peer());
         // Jobs may have run here before the section was added.
@@ -219,10 +254,15 @@ impl<'a> Mirroring<'a> {
             self.end_sending(Ok(()));
         }
         let is_held = self.following.outcome == Some(Outcome::Held);
-        self.copy.offer.lock().state.get_or_insert_default().refuses = is_held;
-        let age = self.peers.current_at.filter(|_| self.copy.is_whole()).map(|at| at.elapsed());
-        let marked = Marker::open(&self.copy.settings.home).and_then(|marker| marker.set_current(age));
-        done.and(obeyed).and(marked)
+        let mut offered = self.copy.offer.lock();
+        offered.state.get_or_insert_default().refuses = is_held;
+        offered.current_at = if self.role == Role::Writer { self.whole_at } else { self.peers.current_at };
+        done.and(obeyed)
+    }
+
+    fn note_copy(&mut self) {
+        let whole = self.copy.usable_version().filter(|_| self.copy.is_whole());
+        self.peers.note_copy(whole, 2 * self.job.half());
     }
 
     fn begin_round(&mut self) -> io::Result<()> {
@@ -247,7 +287,12 @@ impl<'a> Mirroring<'a> {
         drop(offered);
         self.copy.offer.spool.expire();
         self.following.outcome.take_if(|outcome| *outcome != Outcome::Held);
-        self.following.waits_for_backup = false;
+        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
+        if role == Role::Standby && holder.is_some_and(|(holder, _)| holder != self.job.context.me) {
+            self.has_seen_other_holder = true;
+        }
+        // Without it, the steps that store something say why.
+        let _ = trash::make_directory(&self.copy.settings.home);
         if role == Role::Standby { self.writers.forbid() } else { Ok(()) }
     }
 
@@ -296,7 +341,32 @@ impl<'a> Mirroring<'a> {
         facts.decide()
     }
 
+    /// How much a server that is about to let its jobs run may lack. `None` if no other server can have newer files.
+    fn loss_of_takeover(&mut self) -> Option<Duration> {
+        let record = &self.copy.record;
+        let was_last_writer = record.is_original && !self.has_seen_other_holder;
+        if self.role != Role::Starting || record.version.is_none() || was_last_writer {
+            return None;
+        }
+        let switched_unix_ms = record.switched_unix_ms.max(record.shared_unix_ms);
+        self.note_copy();
+        if let Some(current_at) = self.peers.current_at {
+            return Some(self.role_since.saturating_duration_since(current_at));
+        }
+        // After a reboot of all servers, the former holder itself finds out whether it has more.
+        let have_all_answered = self.peers.states.len() == self.peers.heard_at.len();
+        if have_all_answered && self.peers.versions().values().max() <= self.copy.usable_version() {
+            return None;
+        }
+        Some(Duration::from_millis(clock::unix_ms().saturating_sub(switched_unix_ms)))
+    }
+
     fn begin(&mut self) -> io::Result<()> {
+        if let Some(lost) = self.loss_of_takeover() {
+            self.takeover = Some(Takeover { at: Instant::now(), lost });
+        }
+        self.has_seen_other_holder = false;
+        self.copy.offer.lock().has_older_part = false;
         let holder = self.job.context.states.borrow().files_holder(&self.job.name);
         let begun =
             self.copy.begin(self.peers.versions().values().max(), holder.map_or(0, |(_, index)| index));
@@ -309,12 +379,19 @@ impl<'a> Mirroring<'a> {
 
     fn publish(&mut self) -> io::Result<()> {
         let (begun, looked_at) = (Instant::now(), clock::now());
-        let captured = self.capture.run(&mut self.copy, &self.writers, self.job.half());
+        self.note_followers();
+        let may_divide = self.sending.is_none() && self.job.context.states.borrow().version >= SCOPES_SINCE;
+        let demand = if may_divide { Demand::AsMuchAsPossible } else { Demand::Everything };
+        let captured =
+            self.narrowing.capture(&mut self.capture, &mut self.copy, &self.writers, self.job.half(), demand);
         let rest = begun.elapsed().min(FETCH_FOR / PAUSE_PER_WORK) * PAUSE_PER_WORK;
         // Jobs that have needed a pause will hardly rest before the next.
         self.rest_until = self.capture.next_pause.max(Instant::now() + rest.max(self.job.half() / HASTE));
-        let is_captured = captured?;
+        let is_captured = captured? == Captured::Taken;
         let is_new = is_captured && self.copy.publish();
+        if is_captured {
+            self.note_snapshot();
+        }
         if is_new || self.sending.is_some() {
             self.job.hurry_peers();
         }
@@ -337,17 +414,36 @@ impl<'a> Mirroring<'a> {
         Ok(())
     }
 
-    fn take(&mut self, node: NodeId) -> io::Result<()> {
-        let (ordered, marker) =
-            (self.ordered().map(|(_, cause)| cause), Marker::open(&self.copy.settings.home)?);
-        let holder = self.job.context.states.borrow().files_holder(&self.job.name);
-        let is_needed = ordered.is_some()
-            || holder.is_some_and(|(holder, _)| holder == self.job.context.me)
-            || self.peers.states.get(&node).is_some_and(|state| state.is_leaving);
-        self.following.waits_for_backup = !marker.try_lock() && !is_needed;
-        if self.following.waits_for_backup {
-            return Ok(());
+    /// Forgets what no longer matters once all other servers have this one's snapshot of everything.
+    fn note_followers(&mut self) {
+        let own = &self.copy.record.version;
+        let has_it = |node| self.peers.states.get(node).is_some_and(|state| state.version == *own);
+        let is_whole = self.copy.present.as_ref().is_some_and(|present| present.scope.is_whole());
+        if !is_whole || self.peers.heard_at.is_empty() || !self.peers.heard_at.keys().all(has_it) {
+            return;
         }
+        self.copy.forget_division();
+        if self.recent_loss().is_none() {
+            self.takeover = None;
+        }
+    }
+
+    /// Follows each snapshot that is taken here.
+    fn note_snapshot(&mut self) {
+        let (Some(present), Some(scanner)) = (&self.copy.present, &self.copy.scanner) else { return };
+        if !present.scope.is_whole() {
+            return;
+        }
+        self.whole_at = Some(present.seen_at);
+        if self.growth.as_ref().is_none_or(|(at, _)| at.elapsed() >= MEASURE_GROWTH_EVERY) {
+            let shared_unix_ms = self.copy.record.shared_unix_ms;
+            let growth = growth::measure(&scanner.top, &present.manifest, shared_unix_ms, clock::unix_ms());
+            self.growth = Some((Instant::now(), growth));
+        }
+    }
+
+    fn take(&mut self, node: NodeId) -> io::Result<()> {
+        let ordered = self.ordered().map(|(_, cause)| cause);
         self.check_root_inputs()?;
         if self.copy.record.is_original || self.following.accounts.is_none() || !self.copy.is_whole() {
             self.runtime.block_on(self.writers.stop())?;
@@ -363,21 +459,27 @@ impl<'a> Mirroring<'a> {
         if self.spec.owners == Owners::Names {
             self.following.without_account = accounts.translate(&listed.accounts, &mut manifest);
         }
+        let scope = listed.scope.clone();
         self.following.listed = Some(listed);
         let target = Target {
             version,
             manifest,
+            scope,
             cause: ordered.unwrap_or_else(|| self.usual_cause(node)),
             peer: &peer,
             end: Instant::now() + FETCH_FOR,
         };
-        match *self.following.outcome.insert(take::prepare(&mut self.copy, target)?) {
+        let prepared = take::prepare(&mut self.copy, target);
+        if prepared.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+            self.copy.give_up_staging()?;
+        }
+        match *self.following.outcome.insert(prepared?) {
             Outcome::Lacking { arrived: 0, .. } => {}
             Outcome::Held => _ = self.following.held_since.get_or_insert_with(Instant::now),
             Outcome::Lacking { .. } => self.catch_up_until = Instant::now() + CATCH_UP_WITHIN,
             Outcome::Ready => {
                 self.following.held_since = None;
-                take::confirm(&mut self.copy).inspect_err(|_| drop(marker.set_current(None)))?;
+                take::confirm(&mut self.copy)?;
                 (self.following.accounts, self.catch_up_until) = (Some(accounts), Instant::now());
                 if let Some(cause) = ordered {
                     self.answer_like(node, cause)?;

@@ -4,18 +4,22 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
+use stead_proto::codec::versions::is_default;
+use stead_proto::features::files::FilePath;
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::id::NodeId;
 
 use super::accounts::Accounts;
 use super::disk;
 use super::history::History;
-use super::manifest::{self, Difference, Hash, Manifest};
+use super::manifest::{self, Block, Difference, Hash, Manifest};
+use super::pin::{Pins, Reserve};
+use super::scope::Scope;
 use super::spool::Spool;
 use crate::base::random;
 use crate::features::files::messages::{
@@ -26,7 +30,10 @@ use crate::features::files::watcher::Paths;
 
 pub(in crate::features::files) struct Offer {
     pub(super) spool: Spool,
+    pub(super) home: PathBuf,
     history: History,
+    /// Held while a standby's directory changes.
+    switch: Mutex<()>,
     inner: Mutex<Offered>,
 }
 
@@ -41,6 +48,12 @@ pub(super) struct Offered {
     /// The files that have not had a block of the snapshot.
     pub(super) outdated: Paths,
     pub(super) sent: BTreeMap<NodeId, Sent>,
+    /// The snapshot has all that was written until then. This and the following are for backups.
+    pub(super) current_at: Option<Instant>,
+    /// Whether the last snapshot that this server took has lacked a part.
+    pub(super) has_older_part: bool,
+    pub(super) pins: Pins,
+    pub(super) reserve: Reserve,
 }
 
 #[derive(Clone)]
@@ -50,6 +63,9 @@ pub(super) struct Snapshot {
     pub(super) top: Arc<File>,
     /// When the directory last equalled it.
     pub(super) seen_at: Instant,
+    pub(super) scope: Scope,
+    /// Whether the application may write to the directory.
+    pub(super) is_original: bool,
 }
 
 /// A manifest on its way.
@@ -62,6 +78,8 @@ pub(super) struct Listing {
     pub(super) difference: Difference,
     pub(super) version: Version,
     pub(super) accounts: Accounts,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) scope: Scope,
 }
 
 /// The last listing for a peer.
@@ -73,11 +91,33 @@ pub(super) struct Sent {
 
 impl Offer {
     pub(in crate::features::files) fn new(home: &Path) -> Self {
-        Self { spool: Spool::default(), history: History::new(home), inner: Mutex::default() }
+        Self {
+            spool: Spool::default(),
+            home: home.into(),
+            history: History::new(home),
+            switch: Mutex::default(),
+            inner: Mutex::default(),
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Offered> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn lock_switch(&self) -> MutexGuard<'_, ()> {
+        self.switch.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A block of a file in this snapshot, unless it is overwritten and no longer in the spool.
+    pub(super) fn block(
+        &self,
+        snapshot: &Snapshot,
+        path: &FilePath,
+        (number, hash): Block,
+        bytes: u64,
+    ) -> Option<Vec<u8>> {
+        let place = BlockAt { path: path.clone(), number, bytes, hash: hash.0 };
+        self.spool.get(hash).or_else(|| self.read(snapshot, &place))
     }
 
     pub(in crate::features::files) fn answer(&self, peer: NodeId, question: &Question) -> Answer {
@@ -108,6 +148,8 @@ impl Offer {
         let mut state = offered.state.clone()?;
         let snapshot =
             offered.snapshot.as_ref().filter(|snapshot| Some(&snapshot.version) == state.version.as_ref());
+        // A copy is as old as its oldest part, so a snapshot that lacks one makes it no newer.
+        let snapshot = snapshot.filter(|snapshot| snapshot.scope.is_whole());
         state.age_ms =
             snapshot.map(|snapshot| snapshot.seen_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX));
         drop(offered);
@@ -120,6 +162,10 @@ impl Offer {
         let (snapshot, accounts) = (offered.snapshot.clone()?, offered.accounts.clone());
         let last = offered.sent.remove(&peer);
         drop(offered);
+        let scope = match wanted {
+            Wanted::Latest { .. } => snapshot.scope,
+            Wanted::Earlier { .. } => Scope::Whole,
+        };
         let (manifest, last) = match wanted {
             Wanted::Latest { since } => (snapshot.manifest, last.filter(|last| Some(last.id) == since)),
             Wanted::Earlier { unix_ms } => (self.history.state(unix_ms)?.into(), None),
@@ -127,7 +173,8 @@ impl Offer {
         let (since, base) = last.map(|last| (last.id, last.manifest)).unzip();
         let (id, difference) = (random::number(), manifest.since(&base.unwrap_or_default()));
         let encoded =
-            manifest::encode(&Listing { id, since, difference, version: snapshot.version, accounts }).ok()?;
+            manifest::encode(&Listing { id, since, difference, version: snapshot.version, accounts, scope })
+                .ok()?;
         self.lock().sent.insert(peer, Sent { id, manifest, encoded });
         Some(())
     }

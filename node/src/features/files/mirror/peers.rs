@@ -112,6 +112,11 @@ impl Peers {
         self.ages = [(Instant::now(), Duration::ZERO)].into();
     }
 
+    /// What a takeover would lose until a report after `ahead`, also if no peer answers any more.
+    pub(super) fn behind_until(&self, ahead: Duration) -> Option<Duration> {
+        Some(self.behind()?.max(self.current_at?.elapsed() + ahead))
+    }
+
     /// At the last contacts. `None` if it has never caught up.
     pub(super) fn behind(&self) -> Option<Duration> {
         self.ages.iter().map(|(_, age)| *age).max()

@@ -3,13 +3,15 @@
 //! **Invariant.** A standby reports files only while a takeover would find them whole.
 
 use std::path::Path;
+use std::time::Duration;
 use std::{fs, io};
 
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::mirror::Role;
+use stead_proto::features::files::standstill::{LOSS_TOLD_FOR, Standstill};
 
-use super::Mirroring;
 use super::take::{Outcome, deleted_directory, lost_directory};
+use super::{Mirroring, Takeover};
 use crate::base::disk::explain;
 use crate::features::files::brake::held_text;
 use crate::features::files::job::{SILENCE_LASTS_AFTER, silence_text};
@@ -24,7 +26,11 @@ impl Mirroring<'_> {
         let has_copy = (is_original || copy.is_whole()) && (error.is_none() || !self.is_stale());
         let amount = copy.present.as_ref().filter(|_| has_copy).map(|present| present.amount);
         let is_held = self.is_held();
-        let behind = self.peers.behind().filter(|_| has_copy && error.is_none());
+        let behind = match self.role {
+            Role::Writer => self.peers.behind(),
+            Role::Starting | Role::Standby => self.peers.behind_until(self.job.half()),
+        };
+        let behind = behind.filter(|_| has_copy && error.is_none());
         let behind_ms = behind.map(|behind| behind.as_millis().try_into().unwrap_or(u32::MAX));
         let heard = self.peers.heard_at.iter().filter(|(_, at)| at.is_some());
 
@@ -58,6 +64,13 @@ impl Mirroring<'_> {
             problem,
             is_held,
             answer: self.brake.now.answer,
+            standstill: self.recent_loss(),
+            growth: self
+                .growth
+                .clone()
+                .filter(|_| self.role == Role::Writer)
+                .map(|(_, growth)| growth)
+                .unwrap_or_default(),
             ..omissions::seen(&self.job.spec.acknowledged, of_original.chain(links).chain(without_account))
         }
     }
@@ -65,6 +78,14 @@ impl Mirroring<'_> {
     /// Whether a standby refuses this server's snapshot.
     pub(super) fn is_held(&self) -> bool {
         self.role == Role::Writer && self.peers.states.values().any(|state| state.refuses)
+    }
+
+    /// The loss of a takeover with a copy that stood still.
+    pub(super) fn recent_loss(&self) -> Option<Standstill> {
+        let Takeover { at, lost } = self.takeover?;
+        let ms = lost.as_millis().try_into().unwrap_or(u64::MAX);
+        let is_recent = at.elapsed() < Duration::from_millis(LOSS_TOLD_FOR.as_ms());
+        (is_recent && ms > self.job.spec.still_after().as_ms()).then_some(Standstill::Lost { ms })
     }
 
     fn is_stale(&self) -> bool {
@@ -86,6 +107,12 @@ impl Mirroring<'_> {
                 "has no whole copy of {name}, so the application waits. Start a server that has one. Or put the files there, and run `stead files accept {name} --on {me}`"
             ));
         }
+        let is_whole_overdue = self.whole_at.unwrap_or(self.peers.since).elapsed() > self.job.patience();
+        if let Some(present) = copy.present.as_ref().filter(|_| is_whole_overdue)
+            && let Some(problem) = self.narrowing.problem(name.as_str(), &present.scope)
+        {
+            return Some(problem);
+        }
         let captured_at = copy.present.as_ref().map_or(self.peers.since, |present| present.seen_at);
         if let Some(obstacle) =
             self.capture.obstacle.as_ref().filter(|_| captured_at.elapsed() > self.job.patience())
@@ -97,11 +124,17 @@ impl Mirroring<'_> {
         {
             let peer = state.name_of(*node);
             return Some(match self.role {
-                Role::Writer => format!("cannot copy {name} to {peer}, which does not answer"),
+                Role::Writer => match self.takeover {
+                    None => format!("cannot copy {name} to {peer}, which does not answer"),
+                    Some(Takeover { lost, .. }) => format!(
+                        "cannot copy {name} to {peer}, which does not answer. The takeover has lost the changes of at most the last {} s",
+                        lost.as_secs() + 1
+                    ),
+                },
                 Role::Starting | Role::Standby => silence_text(name, &peer, self.peers.behind()),
             });
         }
-        if self.is_stale() && !self.following.waits_for_backup {
+        if self.is_stale() {
             return Some(match copy.usable_version() {
                 Some(_) => format!("does not keep up with the changes of {name}"),
                 None => format!("has no whole copy of {name} yet"),

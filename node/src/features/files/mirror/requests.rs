@@ -11,6 +11,7 @@ use stead_proto::features::files::mirror::Role;
 use stead_proto::features::files::sqlite::Silence;
 use stead_proto::id::NodeId;
 
+use super::scope::Scope;
 use super::take::{self, Cause, Outcome, Target};
 use super::{FETCH_FOR, Mirroring, fetch};
 use crate::features::files::job::Remote;
@@ -127,7 +128,7 @@ impl Mirroring<'_> {
             let (version, manifest, end) = (version.clone(), manifest.clone(), Instant::now() + FETCH_FOR);
             match take::prepare(
                 &mut self.copy,
-                Target { version, manifest, cause: Cause::Restore, peer: &peer, end },
+                Target { version, manifest, scope: Scope::Whole, cause: Cause::Restore, peer: &peer, end },
             )? {
                 Outcome::Ready => return take::confirm(&mut self.copy).map(|()| Some(answer)),
                 Outcome::Lacking { arrived: 1.., .. } => {}

@@ -9,18 +9,18 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use stead_proto::features::files::{FilePath, RESERVED};
-use stead_proto::limits::FILES_MAX;
 
 use super::contents::Contents;
 use super::disk::{self, Described, Key, key_of};
 use super::manifest::{Block, Entry, Inode, Kind, Manifest, parent_of};
 use super::open_files::OpenFiles;
 use super::parallel;
+use super::scope::Scope;
 use super::spool::Spool;
 use crate::base::clock;
 use crate::base::disk::Stamp;
@@ -50,7 +50,7 @@ pub(super) struct Known {
 }
 
 /// The circumstances of a pass.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct Pass<'a> {
     /// Those that are known to write here.
     pub(super) processes: &'a [u32],
@@ -58,6 +58,8 @@ pub(super) struct Pass<'a> {
     pub(super) spool: Option<&'a Spool>,
     /// Until when the processes stand still.
     pub(super) paused_until: Option<Instant>,
+    /// With more entries, it fails.
+    pub(super) entries_max: usize,
 }
 
 pub(super) struct Scanner {
@@ -67,6 +69,9 @@ pub(super) struct Scanner {
     pub(super) skipped: BTreeMap<FilePath, Omission>,
     /// The last path that has changed.
     pub(super) busy: Option<FilePath>,
+    /// The file that took longest to read since this was last cleared, with that time.
+    pub(super) slowest: Option<(Duration, FilePath)>,
+    scope: Scope,
     /// The directories with a name that makes too long a path.
     too_deep: BTreeSet<Vec<u8>>,
     watcher: Watcher,
@@ -109,6 +114,8 @@ impl Scanner {
             exclude,
             skipped: BTreeMap::new(),
             busy: None,
+            slowest: None,
+            scope: Scope::Whole,
             too_deep: BTreeSet::new(),
             watcher: Watcher::default(),
             names: BTreeMap::new(),
@@ -122,6 +129,26 @@ impl Scanner {
         }
     }
 
+    pub(super) const fn scope(&self) -> &Scope {
+        &self.scope
+    }
+
+    /// After a change, the next pass looks at all that is in the new scope.
+    pub(super) fn set_scope(&mut self, scope: Scope) {
+        if scope == self.scope {
+            return;
+        }
+        self.check_skipped();
+        self.has_events();
+        for path in std::mem::take(&mut self.doubtful) {
+            if let Some(known) = self.names.get(&path).and_then(|key| self.inodes.get_mut(key)) {
+                known.stamp = None;
+            }
+        }
+        self.scope = scope;
+        self.watcher = Watcher::default();
+    }
+
     /// Whether the kernel has told of a change since the last pass.
     pub(super) fn has_events(&mut self) -> bool {
         let changed = self.watcher.take_changed().unwrap_or_default();
@@ -131,7 +158,7 @@ impl Scanner {
 
     /// Has the next pass read these paths, whatever their stamps say.
     pub(super) fn doubt(&mut self, mut paths: Paths) {
-        paths.retain(|path| !self.is_excluded(path));
+        paths.retain(|path| !self.is_excluded(path) && self.scope.reads(path.as_bytes()));
         self.doubtful.extend(paths);
     }
 
@@ -206,7 +233,9 @@ impl Scanner {
             };
             entries.push((path.clone(), entry));
         }
-        self.inodes.retain(|key, _| first_names.contains_key(key));
+        // What is out of scope need not all be read again when it comes back.
+        self.inodes
+            .retain(|key, known| first_names.contains_key(key) || !self.scope.reads(known.path.as_bytes()));
         self.contents.retain(|key| first_names.contains_key(key));
         let manifest =
             Arc::new(Manifest { top, entries: entries.into_iter().collect(), excluded_directories });
@@ -240,7 +269,8 @@ impl Scanner {
 
     fn doubt_open_files(&mut self, open: &OpenFiles) {
         let known = open.mapped.iter().flat_map(|inode| self.inodes.range((*inode, 0)..=(*inode, u64::MAX)));
-        let mapped: Paths = known.map(|(_, known)| known.path.clone()).collect();
+        let mut mapped: Paths = known.map(|(_, known)| known.path.clone()).collect();
+        mapped.retain(|path| self.scope.covers(path.as_bytes()));
         let mut paths = &mapped | &self.mapped;
         for file in &open.files {
             let changed = self.inodes.get(&key_of(file)).filter(|known| known.stamp != Some(Stamp::of(file)));
@@ -262,7 +292,7 @@ impl Scanner {
         if is_blind || (Instant::now() >= self.next_walk && pass.paused_until.is_none()) {
             let begun = Instant::now();
             (self.skipped, self.too_deep) = Default::default();
-            let found = self.walk(vec![Vec::new()])?;
+            let found = self.walk(vec![Vec::new()], pass)?;
             self.next_walk = Instant::now() + begun.elapsed() * PAUSE_PER_WALK;
             return self.replace(self.names.keys().cloned().collect(), found, pass);
         }
@@ -273,7 +303,7 @@ impl Scanner {
             before.extend(at_or_below(&self.names, path).map(|(path, _)| path.clone()));
         }
         self.skipped.retain(|path, _| !paths.contains(path) && !is_below(&paths, path.as_bytes()));
-        let below = self.walk(outermost.iter().map(|path| path.as_bytes().into()).collect())?;
+        let below = self.walk(outermost.iter().map(|path| path.as_bytes().into()).collect(), pass)?;
         // A change in a directory changes its time.
         let parents: Paths =
             outermost.iter().filter_map(|path| parent_of(path).to_vec().try_into().ok()).collect();
@@ -288,7 +318,11 @@ impl Scanner {
     }
 
     /// Lists all that is below these paths. It reads no file, so too many are refused at once.
-    fn walk(&mut self, mut directories: Vec<Vec<u8>>) -> io::Result<Vec<(FilePath, Metadata)>> {
+    fn walk(
+        &mut self,
+        mut directories: Vec<Vec<u8>>,
+        pass: Pass<'_>,
+    ) -> io::Result<Vec<(FilePath, Metadata)>> {
         let mut all = Vec::new();
         while let Some(inner) = directories.pop() {
             let Some(directory) = self.open(&inner, OFlags::DIRECTORY)? else { continue };
@@ -300,7 +334,7 @@ impl Scanner {
                     entry => entry.map_err(|error| disk::at(&inner, &error))?,
                 };
                 match FilePath::try_from([&inner, slash, name.as_bytes()].concat()) {
-                    Ok(path) if self.exclude.contains(&path) => {}
+                    Ok(path) if self.exclude.contains(&path) || !self.scope.reads(path.as_bytes()) => {}
                     Ok(path) => {
                         directories.extend(found.is_dir().then(|| path.as_bytes().into()));
                         all.push((path, found));
@@ -308,7 +342,7 @@ impl Scanner {
                     Err(_) if name.as_bytes().starts_with(RESERVED.as_bytes()) => {}
                     Err(_) => drop(self.too_deep.insert(inner.clone())),
                 }
-                if all.len() > FILES_MAX {
+                if all.len() > pass.entries_max {
                     return Err(too_many());
                 }
             }
@@ -340,7 +374,7 @@ impl Scanner {
             unlinked.extend(self.names.remove(&path));
             self.note_change(path);
         }
-        if self.names.len() > FILES_MAX {
+        if self.names.len() > pass.entries_max {
             return Err(too_many());
         }
         // A file may have been written by a name that is gone, and have another.
@@ -405,7 +439,12 @@ impl Scanner {
         if inode.kind == Kind::File {
             let none = Inode::default();
             let old = old.as_deref().unwrap_or(&none);
+            let begun = Instant::now();
             inode.blocks = self.contents.read(file, &found, stamp, old, pass.spool)?;
+            let took = begun.elapsed();
+            if self.slowest.as_ref().is_none_or(|(longest, _)| took > *longest) {
+                self.slowest = Some((took, path.clone()));
+            }
         }
         let inode = old.filter(|old| **old == inode).unwrap_or_else(|| {
             self.note_change(path.clone());

@@ -23,6 +23,7 @@ use super::loss;
 use super::manifest::{Manifest, parent_of};
 use super::plan::Plan;
 use super::scanner::Scanner;
+use super::scope::Scope;
 use super::staging::Staging;
 use crate::base::disk::{Stamp, total_and_free_bytes};
 use crate::base::{clock, no_follow};
@@ -49,6 +50,7 @@ pub(super) struct Target<'a> {
     pub(super) version: Version,
     /// With this server's ids of users and groups.
     pub(super) manifest: Manifest,
+    pub(super) scope: Scope,
     pub(super) cause: Cause,
     pub(super) peer: &'a dyn Peer,
     /// No more blocks are asked for after this time.
@@ -90,6 +92,13 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
         copy.store()?;
     }
     let (old, now) = (copy.look()?.manifest, clock::unix_ms());
+    // With only a part, an application may offer its installer to any visitor.
+    if !target.scope.is_whole() && copy.usable_version().is_none() {
+        return Err(io::Error::other(
+            "the holder copies only a part of it, which is no use for a first copy",
+        ));
+    }
+    target.scope.complete(&mut target.manifest, &old);
     let scanner = copy.scanner.as_ref().ok_or(io::ErrorKind::NotFound)?;
     let top = scanner.top.clone();
     respect_local_paths(scanner, &mut target.manifest)?;
@@ -150,6 +159,15 @@ pub(super) fn prepare(copy: &mut LocalCopy, mut target: Target<'_>) -> io::Resul
     };
     let before = std::mem::replace(&mut copy.record, next);
     copy.store().inspect_err(|_| copy.record = before)?;
+    // From here on no backup can pin the old state, because that is no longer offered.
+    let mut offered = copy.offer.lock();
+    offered.has_older_part = !target.scope.is_whole();
+    let pins = offered.pins.all();
+    drop(offered);
+    for pin in pins {
+        pin.save_replaced(&old, new);
+    }
+    copy.forget_division();
     copy.set_lost(lost.filter(|_| !target.cause.is_ordered()).unwrap_or_default());
     Ok(Outcome::Ready)
 }
@@ -275,12 +293,14 @@ fn stage_own_blocks(
 /// Keeps the files that have changed here, and that the snapshot replaces or deletes.
 fn set_aside(copy: &LocalCopy, top: &File, old: &Manifest, target: &Target<'_>) -> io::Result<()> {
     let (Record { version, is_original, switched_unix_ms, .. }, home) = (&copy.record, &copy.settings.home);
-    let live = if copy.is_whole() { Live::Same } else { Live::Changed };
+    let live = if copy.is_whole() && !copy.was_divided() { Live::Same } else { Live::Changed };
     let has_unsent = *is_original && target.version.lacks_changes_of(version.as_ref(), live);
     if !has_unsent && live == Live::Same {
         return Ok(());
     }
-    let sent_unix_ms = target.version.changes.get(&copy.settings.me).filter(|_| *is_original).copied();
+    let has_sent_all_until_then = *is_original && !copy.was_divided();
+    let sent_unix_ms =
+        target.version.changes.get(&copy.settings.me).filter(|_| has_sent_all_until_then).copied();
     let since_unix_ms = sent_unix_ms.unwrap_or(0).max(*switched_unix_ms).saturating_sub(TICK_MS_MAX);
     let (trash, now) = (Trash(home.join("trash")), clock::unix_ms());
     let generation = version.as_ref().map_or(0, |version| version.generation);

@@ -9,6 +9,23 @@ use crate::features::files::mirror::copy::Record;
 use crate::features::files::mirror::manifest::{Entry, Hash, Inode, Kind, Manifest, decode, encode};
 use crate::features::files::mirror::offer::Listing;
 use crate::features::files::mirror::plan::Plan;
+use crate::features::files::mirror::scope::Scope;
+
+#[test]
+fn a_listing_of_a_part_needs_the_version_that_understands_it() {
+    let listing = |scope| {
+        let difference = Manifest::default().since(&Manifest::default());
+        let accounts = Accounts::default();
+        encode(&Listing { id: 1, since: None, difference, version: Version::default(), accounts, scope })
+            .unwrap()
+    };
+    assert!(listing(Scope::Whole)[0] < 22);
+    for (scope, variant) in [(Scope::Without([path("a")].into()), 1), (Scope::Only([path("a")].into()), 2)] {
+        let bytes = listing(scope.clone());
+        assert!(bytes[0] == 22 && bytes.ends_with(&[variant, 1, 1, b'a']), "{bytes:?}");
+        assert_eq!(decode::<Listing>(&bytes).unwrap().scope, scope);
+    }
+}
 
 #[test]
 fn the_formats_stay_what_they_are() {
@@ -63,7 +80,14 @@ fn the_formats_stay_what_they_are() {
         encode(&[Kind::Directory, Kind::SymbolicLink(vec![9]), Kind::Pipe, Kind::Socket]),
         encode(&manifest),
         encode(&record),
-        encode(&Listing { id: 1, since: Some(2), difference, version: Version::default(), accounts }),
+        encode(&Listing {
+            id: 1,
+            since: Some(2),
+            difference,
+            version: Version::default(),
+            accounts,
+            scope: Scope::Whole,
+        }),
         encode(&questions),
         encode(&answers),
     ];

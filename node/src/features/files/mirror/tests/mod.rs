@@ -1,6 +1,7 @@
 //! Two servers with real directories, which call each other directly. rsync judges whether they are equal.
 
 mod backup;
+mod division;
 mod formats;
 mod hostile;
 mod oracle;
@@ -23,6 +24,8 @@ use super::copy::{LocalCopy, Settings};
 use super::fetch::{self, Listed};
 use super::manifest::{self, Manifest};
 use super::offer::Offer;
+use super::room;
+use super::staging::Staging;
 use super::take::{self, Cause, Outcome, Target};
 use crate::base::attributes::ACCESS_LISTS;
 use crate::features::files::omissions::Omission;
@@ -310,6 +313,26 @@ fn owners_and_acls_follow_by_name() {
     assert_eq!(copied.inode(b"a").unwrap().attributes[ACCESS_LISTS[0]], access_list(300));
 }
 
+#[needs(root, "rsync")]
+#[test]
+fn a_nearly_full_disk_costs_the_history_and_what_was_staged_but_not_the_copy() {
+    let [mut holder, mut standby] = servers("head -c 1M /dev/urandom > a");
+    holder.run("head -c 1M /dev/urandom > a");
+    follow(&mut holder, &mut standby);
+    standby.copy.staging = Some(Staging::new(&standby.copy.scanner().unwrap().top).unwrap());
+    let kept = "find ../agent/states ../agent/blocks -type f | wc -l";
+
+    room::give_up(&mut standby.copy, |_| false).unwrap();
+    assert_eq!(standby.run(kept), "17");
+    room::give_up(&mut standby.copy, |_| true).unwrap();
+    assert_eq!(standby.run(kept), "0");
+    assert_eq!(standby.run("ls -A"), "a");
+
+    holder.run("echo more >> a");
+    follow(&mut holder, &mut standby);
+    assert_equal(&holder.path(), &standby.path());
+}
+
 /// A holder on which `script` has run, and a standby with its first copy.
 fn servers(script: &str) -> [Server; 2] {
     let [mut holder, mut standby] = [1, 2].map(Server::new);
@@ -355,6 +378,7 @@ impl Server {
             seed: directory.path().canonicalize().unwrap().join("seed"),
             exclude: [path("var/cache")].into(),
             intake: Intake { root: true, ..Intake::default() },
+            entries_max: stead_proto::limits::FILES_MAX,
         };
         fs::create_dir(&settings.path).unwrap();
         Self { copy: Self::open(settings), listed: None, sent_bytes: Cell::new(0), directory }
@@ -408,10 +432,11 @@ impl Server {
         let (peer, last) = (&holder.as_peer(), self.listed.take());
         let listed = self.listed.insert(fetch::latest(peer, last)?);
         let (version, mut manifest) = (listed.version.clone(), listed.manifest.clone());
+        let scope = listed.scope.clone();
         change(&mut manifest);
         take::prepare(
             &mut self.copy,
-            Target { version, manifest, cause, peer, end: Instant::now() + Duration::from_secs(600) },
+            Target { version, manifest, scope, cause, peer, end: Instant::now() + Duration::from_secs(600) },
         )
     }
 

@@ -71,8 +71,11 @@ fn play(random: &mut Random) {
         }
     }
     // No application could use a top directory that its owner cannot enter.
-    standby.run("chmod u+rwx .");
+    holder.run("chmod u+rwx .");
+    holder.publish();
+    assert_eq!(standby.take(&holder, Cause::Decision).unwrap(), Outcome::Ready);
     backup::back_up(&standby);
+    backup::assert_restores(&standby, &standby.path());
     backup::prove(&standby).unwrap();
 }
 
