@@ -38,6 +38,7 @@ impl Steps<'_> {
             let nodes = mesh.state().into_iter().flat_map(|state| state.backup_servers(name));
             nodes.filter_map(|node| mesh.recent_report_of(node)?.backups.get(name)).any(is_so)
         };
+        let before = session.ask().await;
         // A run that is under way may end an earlier problem.
         let has_ended = |mesh: &Agreement<'_>, name: &Name| {
             is_any(mesh, name, |seen| seen.proven_unix_ms.is_some() || seen.problem.is_some())
@@ -45,7 +46,10 @@ impl Steps<'_> {
         };
         wait(session, COPIED_WITHIN, goal, |mesh| names.iter().all(|name| has_ended(mesh, name))).await?;
         for name in names {
-            if is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some()) {
+            // One that was proven before this step says nothing about what has just been changed.
+            let is_earlier = is_any(&Agreement::of(&before), name, |seen| seen.proven_unix_ms.is_some());
+            if is_earlier || is_any(&Agreement::of(&session.ask().await), name, |seen| seen.problem.is_some())
+            {
                 let args = RunArgs { backup: name.clone(), prove: true };
                 self.runner.expect_success("backup run", run(session, &args)).await?;
             }

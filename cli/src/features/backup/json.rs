@@ -36,7 +36,7 @@ pub struct Snapshot {
     pub node: String,
     /// The node whose copy of the database was dumped.
     pub from: String,
-    /// When the dump began.
+    /// It has all that was written until then. An offsite set has the time of its oldest dump.
     pub unix_ms: u64,
     /// Its size before compression.
     pub bytes: u64,

@@ -3,6 +3,7 @@
 use crate::base::program;
 use std::io;
 use std::path::{Path, PathBuf};
+use stead_proto::features::files::standstill::Age;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -11,6 +12,17 @@ pub enum Error {
     /// What a program printed, or a peer answered.
     #[error("{0}")]
     Refused(String),
+    #[error("no dump from {from}: {why}")]
+    Source {
+        from: String,
+        why: String,
+        /// Whether a part of the dump had arrived.
+        has_begun: bool,
+    },
+    #[error("{0} has stopped answering. Check that it is up")]
+    SourceLost(String),
+    #[error("no dump from {from}: its copy stands still. `stead status` says why")]
+    Outdated { from: String, age: Age },
     #[error("{}: {}", path.display(), crate::base::disk::explain(source))]
     File { path: PathBuf, source: io::Error },
     #[error("{} must be readable only by its owner: run `chmod 600` on it", .0.display())]

@@ -10,11 +10,13 @@
 mod end_mark;
 mod error;
 mod job;
+mod leftovers;
 mod offsite;
 mod program;
 mod recovery;
 mod repository;
 mod scratch;
+mod source;
 mod transfer;
 mod unit;
 
@@ -35,7 +37,9 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::Context;
+use super::files::Mirrors;
 use crate::transport::bulk::{Asked, Call};
+use source::Source;
 
 /// The snapshots of each backup on this server, for operators.
 pub(crate) type Catalog = watch::Sender<BTreeMap<Name, Vec<Snapshot>>>;
@@ -44,15 +48,31 @@ pub(crate) type Catalog = watch::Sender<BTreeMap<Name, Vec<Snapshot>>>;
 #[derive(Clone)]
 struct Shared {
     call: Call,
+    source: Source,
     catalog: Catalog,
+    /// Each backup runs again unless its last run began after this time.
+    wanted_unix_ms: watch::Sender<u64>,
     /// Held during a run. A small server has room for one restic, and a source serves one dump to each peer.
     turn: Arc<Mutex<()>>,
 }
 
-pub(crate) async fn run(context: Context, call: Call, asked: mpsc::Receiver<Asked>, catalog: Catalog) {
-    let shared = Shared { call, catalog, turn: Arc::default() };
+pub(crate) async fn run(
+    context: Context,
+    call: Call,
+    asked: mpsc::Receiver<Asked>,
+    catalog: Catalog,
+    mirrors: Mirrors,
+) {
+    let source = Source { context: context.clone(), mirrors };
+    let shared = Shared {
+        call,
+        source: source.clone(),
+        catalog,
+        wanted_unix_ms: watch::Sender::default(),
+        turn: Arc::default(),
+    };
     tokio::join!(
-        transfer::serve(context.me, context.data_dir.to_path_buf(), context.states.clone(), asked),
+        transfer::serve(source, asked),
         keep_offsite_job(context.clone(), shared.clone()),
         keep_jobs(context, shared)
     );

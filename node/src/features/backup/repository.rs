@@ -15,11 +15,14 @@ use stead_proto::features::database::Position;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 use tokio::process::Command;
+use tokio::task::block_in_place;
 use zeroize::Zeroizing;
 
 use super::error::Error;
+use super::leftovers::{self, Repair};
 use super::program::Program;
 use crate::api::unix_ms;
+use crate::base::replace;
 
 const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
@@ -30,6 +33,12 @@ const PIECE_FILE: &str = "data.tar";
 /// Each night reads another random part, so all data is read within weeks.
 const CHECK: [&str; 2] = ["check", "--read-data-subset=15%"];
 const SHORT_ID_BYTES: usize = 8;
+/// Begins the tag with the time of a snapshot's data, in Unix milliseconds.
+pub(super) const AT: &str = "at=";
+/// Beside the repository, during a run.
+const RUNNING: &str = "running";
+/// Also beside it, while its index may name packs that are gone.
+const NEEDS_INDEX: &str = "needs-index";
 
 #[derive(Debug)]
 pub struct Repository {
@@ -95,9 +104,44 @@ impl Repository {
         [Path::new(&self.spec.directory), &self.directory].into_iter().try_for_each(make_directory)
     }
 
+    /// Clears what an interrupted run has left, and marks a new one. Follow with [`Self::end_run`].
+    pub(super) async fn begin_run(&self) -> Result<(), Error> {
+        self.make_directories()?;
+        let (running, needs_index) = (self.directory.join(RUNNING), self.directory.join(NEEDS_INDEX));
+        let interrupted_since = fs::metadata(&running).and_then(|mark| mark.modified()).ok();
+        let path = self.path();
+        let repair = block_in_place(|| leftovers::remove_torn(&path, interrupted_since));
+        if repair.map_err(Error::at(&path))? == Repair::RebuildIndex {
+            replace::private_file(&needs_index, b"".as_slice()).map_err(Error::at(&needs_index))?;
+        }
+        if needs_index.exists() {
+            self.prepare().await?;
+            self.run(&["rebuild-index"]).await?;
+            fs::remove_file(&needs_index).map_err(Error::at(&needs_index))?;
+        }
+        // On a full disk, the dump says what to do.
+        let _ = replace::private_file(&running, b"".as_slice());
+        Ok(())
+    }
+
+    pub(super) fn end_run(&self) {
+        // If it stays, the next run reads a few packs more.
+        let _ = fs::remove_file(self.directory.join(RUNNING));
+    }
+
     /// Creates what is missing, and removes the locks of processes that have ended.
     pub(super) async fn prepare(&self) -> Result<(), Error> {
         self.make_directories()?;
+        let path = self.path();
+        let cleared = block_in_place(|| {
+            leftovers::undo_half_creation(&path)?;
+            if leftovers::is_unused() {
+                leftovers::remove_locks(&path)?;
+                leftovers::remove_temporary(&path)?;
+            }
+            Ok(())
+        });
+        cleared.map_err(Error::at(&path))?;
         if !self.path().join("config").exists() {
             self.run(&["init"]).await?;
         }
@@ -117,8 +161,14 @@ impl Repository {
         self.store(PIECE_FILE)
     }
 
-    pub(super) async fn complete(&self, writer: Program, bytes: u64, from: &str) -> Result<(), Error> {
-        self.tag(writer, &format!("{COMPLETE},bytes={bytes},from={from}")).await
+    pub(super) async fn complete(
+        &self,
+        writer: Program,
+        unix_ms: u64,
+        bytes: u64,
+        from: &str,
+    ) -> Result<(), Error> {
+        self.tag(writer, &format!("{COMPLETE},bytes={bytes},from={from},{AT}{unix_ms}")).await
     }
 
     /// Restic chooses the ID.
@@ -157,6 +207,18 @@ impl Repository {
         self.run(&["prune", "--max-repack-size=0"]).await.map(drop)
     }
 
+    /// How much of the repository these snapshots do not need.
+    pub(super) async fn bytes_beyond(&self, ids: &[String]) -> Result<u64, Error> {
+        #[derive(Deserialize)]
+        struct Stats {
+            total_size: u64,
+        }
+        let mut arguments = vec!["stats", "--json", "--no-lock", "--mode=raw-data"];
+        arguments.extend(ids.iter().map(String::as_str));
+        let Stats { total_size } = serde_json::from_slice(&self.run(&arguments).await?)?;
+        Ok(block_in_place(|| leftovers::packed_bytes(&self.path())).saturating_sub(total_size))
+    }
+
     /// Copies snapshots into the repository `below` a location. Nothing there is ever deleted, except locks.
     pub(super) async fn copy(&self, ids: &[String], location: &str, below: &str) -> Result<(), Error> {
         if location.starts_with('/') {
@@ -171,8 +233,13 @@ impl Repository {
             Program::start(&mut restic)?.finish().await.map(drop)
         };
         let Err(error) = run("copy", ids).await else { return Ok(()) };
-        match run("init", &["--copy-chunker-params".into()]).await {
-            Ok(()) => run("copy", ids).await,
+        if run("init", &["--copy-chunker-params".into()]).await.is_ok() {
+            return run("copy", ids).await;
+        }
+        // A program that was interrupted there may have left its lock.
+        let mut unlock = self.restic(Path::new(&format!("{location}/{below}")))?;
+        match Program::start(unlock.arg("unlock").envs(key_variables(&credentials)))?.finish().await {
+            Ok(_) => run("copy", ids).await,
             Err(_) => Err(error),
         }
     }
@@ -280,10 +347,15 @@ impl Listed {
         self.tag(COMPLETE).filter(|rest| rest.is_empty())?;
         Some(Snapshot {
             id: self.short_id.clone(),
-            unix_ms: unix_ms(&self.time)?,
+            unix_ms: self.data_unix_ms()?,
             bytes: self.tag("bytes=")?.parse().ok()?,
             from: self.tag("from=")?.into(),
         })
+    }
+
+    /// Older snapshots have only restic's own time.
+    pub(super) fn data_unix_ms(&self) -> Option<u64> {
+        self.tag(AT).and_then(|at| at.parse().ok()).or_else(|| unix_ms(&self.time))
     }
 
     fn as_piece(&self) -> Option<Piece> {
@@ -311,6 +383,87 @@ impl Listed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stead_proto::features::backup::spec::{Keep, Proof};
+    use stead_test_attribute::needs;
+
+    #[needs("restic")]
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_repository_whose_creation_was_interrupted_is_made_anew() {
+        let (_directory, repository) = new_repository();
+        repository.prepare().await.unwrap();
+        fs::remove_file(repository.path().join("config")).unwrap();
+        back_up(&repository, b"first", 7).await;
+        assert_eq!(repository.list().await.unwrap().complete[0].unix_ms, 7);
+    }
+
+    #[needs("restic")]
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_run_after_a_power_cut_clears_its_half_written_files_and_keeps_the_earlier_snapshot() {
+        let (_directory, repository) = new_repository();
+        back_up(&repository, b"first", 1).await;
+        repository.end_run();
+        back_up(&repository, b"second", 2).await;
+        let tear = "for file in $(find data index -type f -newer ../running); do truncate -s 20 $file; done
+            touch snapshots/$(printf %064d 7)";
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-ec", tear])
+                .current_dir(repository.path())
+                .status()
+                .unwrap()
+                .success()
+        );
+
+        back_up(&repository, b"second", 3).await;
+        repository.run(&["check", "--read-data"]).await.unwrap();
+        let mut dumps = Vec::new();
+        for snapshot in repository.list().await.unwrap().complete {
+            dumps.push(repository.read(&snapshot).unwrap().finish().await.unwrap());
+        }
+        assert_eq!(dumps, [b"first".as_slice(), b"second"]);
+    }
+
+    #[needs("restic")]
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_room_that_old_snapshots_take_is_known_before_they_go() {
+        let (_directory, repository) = new_repository();
+        let mut random = vec![0; 1 << 20];
+        blake3::Hasher::new().finalize_xof().fill(&mut random);
+        back_up(&repository, &random, 1).await;
+        back_up(&repository, b"small", 2).await;
+        let ids =
+            Vec::from_iter(repository.list().await.unwrap().complete.into_iter().map(|snapshot| snapshot.id));
+        assert!(repository.bytes_beyond(&ids).await.unwrap() < 10_000);
+        assert!(repository.bytes_beyond(&ids[1..]).await.unwrap() >= 1 << 20);
+    }
+
+    fn new_repository() -> (tempfile::TempDir, Repository) {
+        let directory = tempfile::tempdir().unwrap();
+        let password = directory.path().join("password");
+        replace::private_file(&password, b"secret".as_slice()).unwrap();
+        let spec = BackupSpec {
+            of: "main".parse().unwrap(),
+            servers: Vec::new(),
+            locations: Vec::new(),
+            every_ms: 3_600_000,
+            keep: Keep { within_ms: 0, daily: 0, monthly: 0 },
+            directory: directory.path().join("backups").display().to_string(),
+            password_file: password.display().to_string(),
+            credentials_file: None,
+            proof: Proof { on: Vec::new(), at_minute: 0, database: String::new(), query: None, least: 1 },
+            point_in_time_ms: 0,
+        };
+        (directory, Repository::of(&Site::default(), &spec.of, &spec))
+    }
+
+    /// The run does not end.
+    async fn back_up(repository: &Repository, dump: &[u8], unix_ms: u64) {
+        repository.begin_run().await.unwrap();
+        repository.prepare().await.unwrap();
+        let mut writer = repository.write().unwrap();
+        writer.write(dump).await.unwrap();
+        repository.complete(writer, unix_ms, dump.len().try_into().unwrap(), "web2").await.unwrap();
+    }
 
     #[test]
     fn only_complete_snapshots_count() {

@@ -4,30 +4,30 @@
 //! peer has at most one dump, and only of a backup that the site has it make.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
 use serde::{Deserialize, Serialize};
-use stead_proto::codec::{self, versions::is_default};
-use stead_proto::features::backup::{Fetch, newest};
+use stead_proto::codec;
+use stead_proto::codec::versions::{MeshVersion, is_default};
+use stead_proto::features::backup::{AGE_TOLERATED, Fetch};
+use stead_proto::features::files::standstill::Age;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::bounded_text;
-use stead_proto::state::State;
-use tokio::process::Command;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
 
-use super::end_mark::{Marked, SCRIPT_END};
+use super::end_mark::Marked;
 use super::error::Error;
 use super::program::{CHUNK_BYTES, Program};
-use super::repository::Repository;
-use crate::base::{clock, program::own_path};
+use super::source::Source;
+use crate::features::files::MirrorArchive;
 use crate::transport::Reply;
 use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
 
+/// The first version whose servers understand [`Chunk::Age`].
+const AGES_SINCE: MeshVersion = MeshVersion(22);
 /// A slow dump is answered with [`Chunk::NotYet`], because calls that time out cost the connection.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// A dump that nobody reads holds locks.
@@ -68,15 +68,17 @@ enum Chunk {
     NotYet,
     End,
     Failed(String),
+    /// It comes first, unless the data is current.
+    Age(Age),
 }
 
 pub(super) enum Dump {
-    /// The lock keeps a mirror as it is.
     Local {
         program: Program,
-        _lock: Option<std::fs::File>,
+        age: Age,
     },
-    /// Also local.
+    /// These two are also local.
+    Mirror(MirrorArchive),
     Database(Marked),
     Remote(Remote),
 }
@@ -85,6 +87,7 @@ pub(super) struct Remote {
     call: Call,
     from: NodeId,
     next: Read,
+    age: Age,
 }
 
 struct Serving {
@@ -94,65 +97,21 @@ struct Serving {
 }
 
 impl Dump {
-    pub(super) async fn local(
-        state: &State,
-        data_dir: &Path,
-        backup: &Name,
-        fetch: Fetch,
-    ) -> Result<Self, Error> {
-        let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
-        if let Some(spec) = of.and_then(|of| site.databases.get(of)) {
-            let command =
-                crate::features::database::dump_command(spec, state.cluster, fetch, SCRIPT_END).await;
-            let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
-            return Ok(Self::Database(Marked::new(Program::start(&mut command)?)));
-        }
-        let Some((name, spec)) = of.and_then(|of| site.files.get_key_value(of)) else {
-            return Err(Error::Refused("the site no longer has this backup".into()));
-        };
-        let dump = block_in_place(|| crate::features::files::dump_command(data_dir, name, spec));
-        let (mut command, lock) = dump.map_err(|error| Error::Refused(error.to_string()))?;
-        Ok(Self::Local { program: Program::start(&mut command)?, _lock: lock })
-    }
-
-    pub(super) async fn local_part(
-        state: &State,
-        data_dir: &Path,
-        backup: &Name,
-        part: Part,
-    ) -> Result<Self, Error> {
-        let word = match part {
-            Part::Data => return Self::local(state, data_dir, backup, Fetch::Dump).await,
-            Part::Stored => return Self::stored(state, backup).await,
-            Part::Description => "description",
-            Part::Code => "code",
-            Part::Images => "images",
-        };
-        let mut command = Command::new(own_path()?);
-        let mut program = Program::start(command.args(["export-site", word]).env_remove("NOTIFY_SOCKET"))?;
-        program.write(&codec::encode(&state.site, usize::MAX).map_err(std::io::Error::other)?).await?;
-        program.end_input();
-        Ok(Self::of(program))
-    }
-
-    async fn stored(state: &State, backup: &Name) -> Result<Self, Error> {
-        let none = || Error::Refused("it has no snapshot".into());
-        let repository =
-            Repository::of(&state.site, backup, state.site.backups.get(backup).ok_or_else(none)?);
-        let listing = repository.list().await?;
-        repository.read(newest(&listing.complete, clock::unix_ms()).ok_or_else(none)?).map(Self::of)
-    }
-
-    pub(super) const fn of(program: Program) -> Self {
-        Self::Local { program, _lock: None }
+    pub(super) fn of(program: Program) -> Self {
+        Self::Local { program, age: Age::default() }
     }
 
     pub(super) fn remote(call: Call, from: NodeId, backup: &Name, fetch: Fetch) -> Self {
-        Self::Remote(Remote { call, from, next: Read { fetch, ..Read::first(backup, Part::Data) } })
+        Self::Remote(Remote {
+            call,
+            from,
+            next: Read { fetch, ..Read::first(backup, Part::Data) },
+            age: Age::default(),
+        })
     }
 
     pub(super) fn part(call: Call, from: NodeId, backup: &Name, part: Part) -> Self {
-        Self::Remote(Remote { call, from, next: Read::first(backup, part) })
+        Self::Remote(Remote { call, from, next: Read::first(backup, part), age: Age::default() })
     }
 
     /// `None` once the dump is complete. The caller sets the deadline.
@@ -160,7 +119,17 @@ impl Dump {
         match self {
             Self::Local { program, .. } => program.read().await,
             Self::Database(marked) => marked.read().await,
+            Self::Mirror(archive) => archive.read().await.map_err(|error| Error::Refused(error.to_string())),
             Self::Remote(remote) => remote.read().await,
+        }
+    }
+
+    /// It is known after the first read.
+    pub(super) fn age(&self) -> Age {
+        match self {
+            Self::Local { age, .. } | Self::Remote(Remote { age, .. }) => *age,
+            Self::Mirror(archive) => archive.age(),
+            Self::Database(_) => Age::default(),
         }
     }
 }
@@ -194,6 +163,11 @@ impl Remote {
                     self.next.chunk += 1;
                     return decompress_to_vec_with_limit(&data, CHUNK_BYTES).map(Some).map_err(|_| damaged());
                 }
+                Chunk::Age(age) if self.next.chunk == 0 => {
+                    self.next.chunk += 1;
+                    self.age = age;
+                }
+                Chunk::Age(_) => return Err(damaged()),
                 Chunk::NotYet => sleep(ATTEMPT_PAUSE).await,
                 Chunk::End => return Ok(None),
                 Chunk::Failed(why) => return Err(Error::Refused(bounded_text(&why))),
@@ -203,19 +177,14 @@ impl Remote {
 }
 
 /// Answers the peers that read dumps of this server's data.
-pub(super) async fn serve(
-    me: NodeId,
-    data_dir: PathBuf,
-    states: watch::Receiver<Arc<State>>,
-    mut asked: mpsc::Receiver<Asked>,
-) {
+pub(super) async fn serve(source: Source, mut asked: mpsc::Receiver<Asked>) {
     let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
     while let Some((peer, frame, reply)) = asked.recv().await {
         while tasks.try_join_next().is_some() {}
         let Ok(Read { backup, dump, chunk, fetch, part }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
             continue;
         };
-        let state = states.borrow().clone();
+        let (state, me) = (source.context.state(), source.context.me);
         let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
         let (may_read, is_source) = match part {
             Part::Data => (true, state.backup_sources(&backup, peer).contains(&me)),
@@ -234,14 +203,14 @@ pub(super) async fn serve(
         }
         if is_new {
             let (reads, receiver) = mpsc::channel(1);
-            let data_dir = data_dir.clone();
+            let source = source.clone();
             let task = tasks.spawn(async move {
                 let dump = if part == Part::Data {
-                    Dump::local(&state, &data_dir, &backup, fetch).await
+                    source.dump(&backup, fetch).await
                 } else {
-                    Dump::local_part(&state, &data_dir, &backup, part).await
+                    source.part(&backup, part).await
                 };
-                send(dump, receiver).await
+                send(dump, state.version, receiver).await
             });
             all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
         }
@@ -250,14 +219,22 @@ pub(super) async fn serve(
     }
 }
 
-async fn send(dump: Result<Dump, Error>, mut reads: mpsc::Receiver<(u64, Reply)>) {
+async fn send(dump: Result<Dump, Error>, version: MeshVersion, mut reads: mpsc::Receiver<(u64, Reply)>) {
     let (sender, mut frames) = mpsc::channel(1);
     let produce = async {
         let ended = async {
             let mut dump = dump?;
-            while let Some(data) = dump.read().await? {
+            let mut next = dump.read().await?;
+            if version < AGES_SINCE && dump.age() > AGE_TOLERATED {
+                return Err(Error::Refused("its copy stands still".into()));
+            }
+            if version >= AGES_SINCE && dump.age() != Age::default() {
+                drop(sender.send(encode(&Chunk::Age(dump.age()))).await);
+            }
+            while let Some(data) = next {
                 let frame = block_in_place(|| encode(&Chunk::Data(compress_to_vec(&data, 1))));
                 drop(sender.send(frame).await);
+                next = dump.read().await?;
             }
             Ok::<_, Error>(encode(&Chunk::End))
         };
@@ -298,6 +275,7 @@ mod tests {
     use super::*;
     use crate::transport::CallError;
     use futures_util::FutureExt as _;
+    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test(flavor = "multi_thread")]
@@ -321,6 +299,19 @@ mod tests {
         }
     }
 
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_old_copy_tells_its_age_and_gives_no_dump_to_a_release_that_would_call_it_new() {
+        let age = Age::Ms(300_000);
+        let old = || Dump::Local { program: shell("echo old"), age };
+        let call = serving(old(), MeshVersion::NEWEST, Some(0));
+        let mut dump = Dump::remote(call, NodeId(1), &"main".parse().unwrap(), Fetch::Dump);
+        assert_eq!(dump.read().await.unwrap().unwrap(), b"old\n");
+        assert_eq!(dump.age(), age);
+
+        let refused = fetch(serving(old(), MeshVersion(21), None)).await;
+        assert_eq!(refused.unwrap_err().to_string(), "its copy stands still");
+    }
+
     /// Nodes of two releases exchange them.
     #[test]
     fn the_frames_stay_what_they_are() {
@@ -338,8 +329,16 @@ mod tests {
 
     /// Serves the output of a script, and loses the answer to the call with this number.
     fn source(script: &str, lost: Option<usize>) -> Call {
+        serving(Dump::of(shell(script)), MeshVersion::NEWEST, lost)
+    }
+
+    fn shell(script: &str) -> Program {
+        Program::start(tokio::process::Command::new("sh").args(["-c", script])).unwrap()
+    }
+
+    fn serving(dump: Dump, version: MeshVersion, lost: Option<usize>) -> Call {
         let (reads, receiver) = mpsc::channel(1);
-        tokio::spawn(send(Program::start(Command::new("sh").args(["-c", script])).map(Dump::of), receiver));
+        tokio::spawn(send(Ok(dump), version, receiver));
         let calls = AtomicUsize::new(0);
         Arc::new(move |_, frame| {
             let (read, (reply, answer)) =

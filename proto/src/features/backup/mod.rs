@@ -1,12 +1,13 @@
 //! Backups: when a server makes one, when it proves one, and what it reports.
 //!
 //! **Invariant.** A server *fetches* its dumps, and is the only writer of its repository. A hostile server can
-//! therefore send a bad dump, but cannot delete, damage or misdate a snapshot on another.
+//! therefore send a bad dump, but cannot delete or damage a snapshot on another, nor date one before the newest.
 //!
 //! Deliberately absent: a repository that accepts files from peers. In restic's format, one added index file makes
 //! all snapshots unreadable.
 
 mod archive;
+mod dating;
 mod ledger;
 pub(crate) mod observed;
 pub mod offsite;
@@ -17,8 +18,9 @@ mod thinning;
 
 pub use crate::features::database::Fetch;
 pub use archive::{Archive, Piece};
+pub use dating::{AGE_TOLERATED, date_of};
 pub use ledger::{Ledger, OtherProof, Run, has_shrunk, newest, time_allowed_ms};
-pub use thinning::{Obstacle, expendable};
+pub use thinning::{Obstacle, expendable, is_usual_size, spare, spare_first};
 
 use crate::codec::versions::is_default;
 use crate::id::NodeId;
@@ -30,7 +32,7 @@ use serde::{Deserialize, Serialize};
 pub struct Snapshot {
     /// Restic's short ID.
     pub id: String,
-    /// When the dump began, by the clock of the server that stores it.
+    /// It has all that was written until then, by the clock of the server that stores it.
     pub unix_ms: u64,
     /// Before compression.
     pub bytes: u64,

@@ -64,7 +64,23 @@ pub struct SetPart {
     pub file: String,
 }
 
+/// What there is to copy to the place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supply {
+    /// The site has no backup of data, so no snapshot tells when to write a set.
+    OnlyRelease,
+    Unchanged,
+    /// A snapshot or the release is not in the last set.
+    New,
+}
+
 impl Set {
+    /// A set is as old as its oldest dump. `None` if it has none.
+    #[must_use]
+    pub fn data_unix_ms(&self) -> Option<u64> {
+        self.dumps.values().map(|part| part.snapshot.unix_ms).min()
+    }
+
     pub fn parts(&self) -> impl Iterator<Item = &SetPart> {
         self.dumps.values().chain([&self.code]).chain(&self.images)
     }
@@ -149,20 +165,16 @@ impl OffsiteSpec {
 }
 
 impl Ledger {
-    /// The offsite run that should begin now. `newest_unix_ms` is the time of this server's newest snapshot of any backup.
+    /// The offsite run that should begin now.
     #[must_use]
-    pub fn offsite_due(
-        &self,
-        request: BackupRequest,
-        newest_unix_ms: Option<u64>,
-        now_unix_ms: u64,
-    ) -> Option<Run> {
+    pub fn offsite_due(&self, request: BackupRequest, supply: Supply, now_unix_ms: u64) -> Option<Run> {
         let (since_ms, is_requested) =
             (now_unix_ms.abs_diff(self.run_unix_ms), request.index != 0 && request.index != self.answered);
-        let is_due = match (self.failures.checked_sub(1), newest_unix_ms) {
+        let is_due = match (self.failures.checked_sub(1), supply) {
             (Some(earlier), _) => since_ms >= EVERY_MS.min(RETRY_MS << earlier.min(20)),
-            (None, Some(newest)) => newest > self.run_unix_ms || since_ms >= DAY_MS,
-            (None, None) => since_ms >= EVERY_MS,
+            (None, Supply::New) => true,
+            (None, Supply::Unchanged) => since_ms >= DAY_MS,
+            (None, Supply::OnlyRelease) => since_ms >= EVERY_MS,
         };
         // One that has failed is tried once a day, because it reads everything.
         let every_ms = if self.check_failure.is_some() { DAY_MS } else { PROVE_EVERY_MS };
@@ -171,12 +183,12 @@ impl Ledger {
         (is_due || is_requested).then_some(Run { checks })
     }
 
-    /// The report of an idle server. `sets` are sorted by time.
+    /// The report of an idle server. `sets` are in the order of writing, each with the time of its oldest dump.
     #[must_use]
     pub fn offsite_seen(&self, site: &Site, sets: &[Snapshot], now_unix_ms: u64) -> BackupSeen {
         let last = newest(sets, now_unix_ms);
         let age_ms = now_unix_ms.saturating_sub(last.map_or(self.since_unix_ms, |last| last.unix_ms));
-        let allowed_ms = site.backups.values().map(|spec| spec.age_ms_max()).min().unwrap_or(2 * EVERY_MS);
+        let allowed_ms = site.backups.values().map(|spec| spec.age_ms_max()).max().unwrap_or(2 * EVERY_MS);
         let is_late = age_ms > allowed_ms + BACKUP_GRACE_MS;
         let failed = self.dump_failure.as_ref().map(|why| format!("cannot make the offsite backup: {why}"));
         let lasting = is_late
@@ -214,11 +226,11 @@ mod tests {
 
     #[test]
     fn each_new_snapshot_is_copied_and_the_place_is_read_first_and_then_weekly() {
-        assert_eq!(Ledger::default().offsite_due(NOBODY_ASKS, Some(NOW), NOW), Some(Run { checks: true }));
+        assert_eq!(Ledger::default().offsite_due(NOBODY_ASKS, Supply::New, NOW), Some(Run { checks: true }));
         let ledger = Ledger { run_unix_ms: NOW, checked_unix_ms: NOW, ..Ledger::default() };
-        let due = |newest, now| ledger.offsite_due(NOBODY_ASKS, Some(newest), now).map(|run| run.checks);
-        assert_eq!([due(NOW - 1, NOW + EVERY_MS), due(NOW + 1, NOW + 2)], [None, Some(false)]);
-        assert_eq!(due(NOW + 1, NOW + PROVE_EVERY_MS), Some(true));
+        let due = |supply, now| ledger.offsite_due(NOBODY_ASKS, supply, now).map(|run| run.checks);
+        assert_eq!([due(Supply::Unchanged, NOW + EVERY_MS), due(Supply::New, NOW + 2)], [None, Some(false)]);
+        assert_eq!(due(Supply::New, NOW + PROVE_EVERY_MS), Some(true));
     }
 
     #[test]
@@ -226,8 +238,8 @@ mod tests {
         let mut ledger = Ledger { since_unix_ms: NOW, run_unix_ms: NOW, ..Ledger::default() };
         let failure = |_| {
             ledger.dumped(Err("Access Denied".into()));
-            let minutes = (0..99)
-                .find(|n| ledger.offsite_due(NOBODY_ASKS, Some(NOW + 1), NOW + n * RETRY_MS).is_some());
+            let minutes =
+                (0..99).find(|n| ledger.offsite_due(NOBODY_ASKS, Supply::New, NOW + n * RETRY_MS).is_some());
             (minutes.unwrap(), ledger.offsite_seen(&Site::default(), &[], NOW).is_lasting)
         };
         assert_eq!([0; 3].map(failure), [(1, false), (2, false), (4, true)]);

@@ -34,7 +34,7 @@ impl State {
         let (record, servers) = (self.databases.get(of), self.database_servers(of));
         let copies = record.map_or_else(|| self.files_servers(of), |record| &record.synced & &servers);
         let mut sources = Vec::from_iter(copies);
-        // The application keeps changing the original of a mirror.
+        // The holder of a mirror has to save its newest files first, and has visitors to serve.
         let is_mirror = self.site.files.get(of).is_some_and(|spec| spec.mirror().is_some());
         let writer = self.files_holder(of).filter(|_| is_mirror).map(|(holder, _)| holder);
         sources.sort_by_key(|source| (Some(*source) == writer, *source != node));

@@ -3,8 +3,8 @@
 //!
 //! **Invariant.** The last proven snapshot stays.
 
-use super::Snapshot;
 use super::spec::Keep;
+use super::{Snapshot, newest};
 use crate::limits::DAY_MS;
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -55,6 +55,29 @@ pub fn expendable(
     found
 }
 
+/// All that a full disk may cost: every snapshot but the newest and the last proven one.
+#[must_use]
+pub fn spare(snapshots: &[Snapshot], proven_unix_ms: Option<u64>, now_unix_ms: u64) -> Vec<&Snapshot> {
+    let Some(newest) = newest(snapshots, now_unix_ms) else { return Vec::new() };
+    // A server that proves nothing cannot tell whether its newest is good. So the last one of the usual size stays too.
+    let largest = snapshots.iter().map(|snapshot| snapshot.bytes).max().unwrap_or_default();
+    let proven = snapshots.iter().find(|snapshot| Some(snapshot.unix_ms) == proven_unix_ms);
+    let good = proven.or_else(|| snapshots.iter().rfind(|snapshot| snapshot.bytes >= largest / 2));
+    snapshots.iter().filter(|snapshot| *snapshot != newest && Some(*snapshot) != good).collect()
+}
+
+/// Every second one, so that the others still reach far back.
+#[must_use]
+pub fn spare_first<'a>(spare: &[&'a Snapshot]) -> Vec<&'a Snapshot> {
+    spare.iter().rev().step_by(2).copied().collect()
+}
+
+/// Whether a dump that has come so far is at most twice as large as the last one.
+#[must_use]
+pub fn is_usual_size(snapshots: &[Snapshot], bytes: u64) -> bool {
+    snapshots.last().is_some_and(|last| bytes / 2 <= last.bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,6 +111,31 @@ mod tests {
         let mut snapshots = hourly(3);
         snapshots[2].bytes = 9_000;
         assert_eq!(left(&snapshots, None, Obstacle::DiskFull, 3), [0, 1]);
+    }
+
+    #[test]
+    fn a_disk_that_stays_full_costs_all_but_the_newest_and_the_proven_snapshot() {
+        assert_eq!(left_at_last(hourly(300), Some(270 * HOUR_MS)), [270, 299]);
+    }
+
+    #[test]
+    fn without_a_proof_the_last_snapshot_before_a_deletion_stays() {
+        let mut snapshots = hourly(9);
+        snapshots[7].bytes = 3;
+        snapshots[8].bytes = 3;
+        assert_eq!(left_at_last(snapshots, None), [6, 8]);
+    }
+
+    /// The hours of those that a full disk leaves.
+    fn left_at_last(mut snapshots: Vec<Snapshot>, proven_unix_ms: Option<u64>) -> Vec<u64> {
+        loop {
+            let going = spare_first(&spare(&snapshots, proven_unix_ms, u64::MAX));
+            let going = Vec::from_iter(going.iter().map(|snapshot| snapshot.unix_ms));
+            if going.is_empty() {
+                return snapshots.iter().map(|snapshot| snapshot.unix_ms / HOUR_MS).collect();
+            }
+            snapshots.retain(|snapshot| !going.contains(&snapshot.unix_ms));
+        }
     }
 
     fn hourly(hours: u64) -> Vec<Snapshot> {

@@ -20,7 +20,7 @@ impl Job {
         self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
         self.watched(BackupStep::Dumping, self.list(ledger)).await?;
         let archive = self.book.borrow().archive.clone();
-        let (sources, mut reach, mut result) = (self.sources(ledger), None, Ok(()));
+        let (sources, mut reach, mut result) = (self.sources(ledger).await, None, Ok(()));
         for source in &sources {
             if let Some(from) = archive.resume_at(lineage).filter(|_| reach.is_none()) {
                 reach = self.fetch(*source, Fetch::Log(from), lineage, ledger).await.ok();
@@ -77,8 +77,8 @@ impl Job {
         lineage: u64,
         ledger: &mut Ledger,
     ) -> Result<Position, Error> {
-        let stored =
-            self.watched(BackupStep::Dumping, self.with_room(self.store_piece(source, fetch, lineage))).await;
+        let storing = self.shared.source.while_reporting(source, self.store_piece(source, fetch, lineage));
+        let stored = self.watched(BackupStep::Dumping, self.with_room(storing)).await;
         if stored.is_err() && self.book.borrow().step_bytes > 0 {
             // The cause of the failure matters more than whether this works.
             let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;

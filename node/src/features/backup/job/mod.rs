@@ -4,16 +4,17 @@
 //! which a database may share, and none runs for ever.
 
 mod archive;
+mod dump;
 mod others;
+mod room;
 
 use std::time::{Duration, Instant};
 
 use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::features::backup::{
-    Archive, BackupSeen, BackupStep, Fetch, Ledger, Obstacle, Run, Snapshot, expendable, has_shrunk, newest,
-    time_allowed_ms,
+    Archive, BackupSeen, BackupStep, Ledger, Obstacle, Run, Snapshot, expendable, has_shrunk, time_allowed_ms,
 };
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::Name;
 use stead_proto::mesh::Observation;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -29,6 +30,8 @@ use crate::log_events;
 const TICK: Duration = Duration::from_millis(250);
 /// How often a server that is due for a proof by this one is looked for.
 const OTHERS_EVERY: Duration = Duration::from_secs(2);
+/// On a disk that stays nearly full, snapshots are looked at so often.
+const MAKE_ROOM_EVERY: Duration = Duration::from_secs(120);
 const LEDGER: &str = "ledger.json";
 const SCRATCH: &str = "scratch";
 
@@ -72,6 +75,10 @@ impl Job {
         if ledger.since_unix_ms == 0 {
             ledger.since_unix_ms = clock::unix_ms();
         }
+        // An agent that has ended in the middle of a proof leaves it behind. The first run reports a failure.
+        if self.repository.make_directories().is_ok() {
+            let _ = scratch::remove(&self.repository.directory.join(SCRATCH)).await;
+        }
         // Without snapshots to list, the first run says why.
         if self.watched(BackupStep::Idle, self.list(&mut ledger)).await.is_err() {
             ledger.run_unix_ms = 0;
@@ -107,17 +114,29 @@ impl Job {
 
     async fn work(&self, mut ledger: Ledger) {
         let mut looked = Instant::now();
+        let mut made_room_at = None::<Instant>;
         loop {
             sleep(TICK).await;
             let _turn = self.shared.turn.lock().await;
             let (state, now) = (self.context.state(), clock::unix_ms());
             let request = state.backups.get(&self.name).copied().unwrap_or_default();
+            let wanted_unix_ms = *self.shared.wanted_unix_ms.borrow();
+            if ledger.run_unix_ms < wanted_unix_ms && wanted_unix_ms <= now {
+                ledger.run_unix_ms = 0;
+            }
+            let may_make_room = made_room_at.is_none_or(|at| at.elapsed() >= MAKE_ROOM_EVERY);
             let due = ledger
                 .due(&self.spec, request, now)
                 .filter(|_| !state.backup_sources(&self.name, self.context.me).is_empty());
             if let Some(run) = due {
                 (ledger.run_unix_ms, ledger.answered) = (now, request.index);
                 Box::pin(self.carry_out(run, &mut ledger)).await;
+                self.repository.end_run();
+            } else if may_make_room && self.is_disk_tight() && !self.book.borrow().snapshots.is_empty() {
+                if let Err(error) = Box::pin(self.make_room(&mut ledger)).await {
+                    self.failure("thin out", &error);
+                }
+                made_room_at = Some(Instant::now());
             } else if looked.elapsed() < OTHERS_EVERY {
                 continue;
             } else {
@@ -141,6 +160,10 @@ impl Job {
 
     async fn carry_out(&self, run: Run, ledger: &mut Ledger) {
         let (backup, begun) = (&self.name, Instant::now());
+        if let Err(error) = self.watched(BackupStep::Checking, self.repository.begin_run()).await {
+            ledger.dumped(Err(self.failure("make", &error)));
+            return;
+        }
         let archived = self.extend_archive(run, ledger).await.map_err(|error| self.failure("make", &error));
         let dumped = self.dump(ledger).await.map_err(|error| self.failure("make", &error));
         ledger.dumped(dumped.as_ref().map(drop).map_err(String::clone).and(archived));
@@ -163,59 +186,6 @@ impl Job {
             ledger.check_failure =
                 self.check(&snapshot, ledger).await.err().map(|error| self.failure("prove", &error));
         }
-    }
-
-    /// Tries each source in turn. The error is that of the first.
-    async fn dump(&self, ledger: &mut Ledger) -> Result<Snapshot, Error> {
-        self.repository.make_directories()?;
-        scratch::remove(&self.repository.directory.join(SCRATCH)).await?;
-        let mut first_error = None;
-        for source in self.sources(ledger) {
-            self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
-            let Err(error) = self.watched(BackupStep::Dumping, self.with_room(self.store(source))).await
-            else {
-                self.watched(BackupStep::Dumping, self.list(ledger)).await?;
-                let made = newest(&self.book.borrow().snapshots, clock::unix_ms()).cloned();
-                let made = made.filter(|made| made.unix_ms >= ledger.run_unix_ms);
-                return made.ok_or_else(|| Error::Refused("the new snapshot is missing".into()));
-            };
-            // The cause of the failure matters more than whether these work.
-            if matches!(error, Error::DiskFull(_)) {
-                let _ = self.watched(BackupStep::Pruning, self.thin(Obstacle::DiskFull, ledger)).await;
-            } else if self.book.borrow().step_bytes > 0 {
-                let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
-            }
-            first_error.get_or_insert(error);
-        }
-        Err(first_error.unwrap_or_else(|| Error::Refused("no server has a current copy of the data".into())))
-    }
-
-    /// One that is suspected comes last.
-    fn sources(&self, ledger: &Ledger) -> Vec<NodeId> {
-        let state = self.context.state();
-        let suspect = ledger.suspect(&self.book.borrow().snapshots, ledger.run_unix_ms).map(String::from);
-        let mut sources = state.backup_sources(&self.name, self.context.me);
-        sources.sort_by_key(|source| Some(state.name_of(*source)) == suspect);
-        sources
-    }
-
-    async fn store(&self, source: NodeId) -> Result<(), Error> {
-        let (from, mut writer) = (self.context.state().name_of(source), self.repository.write()?);
-        let blame = |error| Error::Refused(format!("no dump from {from}: {error}"));
-        let mut dump = self.open(source, Fetch::Dump).await.map_err(blame)?;
-        while let Some(chunk) = dump.read().await.map_err(blame)? {
-            writer.write(&chunk).await?;
-            self.count(&chunk);
-        }
-        let bytes = self.book.borrow().step_bytes;
-        self.repository.complete(writer, bytes, &from).await
-    }
-
-    async fn open(&self, source: NodeId, fetch: Fetch) -> Result<Dump, Error> {
-        if source == self.context.me {
-            return Dump::local(&self.context.state(), &self.context.data_dir, &self.name, fetch).await;
-        }
-        Ok(Dump::remote(self.shared.call.clone(), source, &self.name, fetch))
     }
 
     async fn tidy(&self, ledger: &mut Ledger) -> Result<(), Error> {

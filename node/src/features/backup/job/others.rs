@@ -24,7 +24,8 @@ impl Job {
             }
             let (backup, server) = (&self.name, state.name_of(node));
             let dump = Dump::part(self.shared.call.clone(), node, backup, Part::Stored);
-            let restored = self.watched(BackupStep::Restoring, self.with_room(self.load(dump))).await;
+            let loading = self.shared.source.while_reporting(node, self.load(dump));
+            let restored = self.watched(BackupStep::Restoring, self.with_room(loading)).await;
             let result = restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await);
             let failure = result.err().map(|error| format!("{server}: {}", self.failure("prove", &error)));
             if failure.is_none() {

@@ -3,6 +3,7 @@
 //!
 //! **Invariant.** Sets expire only right after the newest has been read back whole.
 
+mod news;
 mod place;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use stead_proto::features::backup::offsite::{self, KEEP, OffsiteSpec, SET_FILE, Set, SetPart};
+use stead_proto::features::backup::offsite::{self, KEEP, OffsiteSpec, SET_FILE, Set, SetPart, Supply};
 use stead_proto::features::backup::{
     BackupSeen, BackupStep, Ledger, Obstacle, Run, Snapshot, expendable, newest, time_allowed_ms,
 };
@@ -30,15 +31,15 @@ use super::transfer::{Dump, Part};
 use crate::base::{clock, disk, replace, secret_file};
 use crate::features::Context;
 use crate::log_events;
+use news::{Ingredients, News, Watch};
 use place::{Contents, Place};
 
-const TICK: Duration = Duration::from_secs(1);
-/// The backups of one round follow each other within this time.
-const ROUND_ENDS_AFTER: Duration = Duration::from_secs(20);
+const TICK: Duration = Duration::from_secs(2);
 /// Certificates are among the code, and change without the release.
 const CODE_AGE_MS_MAX: u64 = 7 * DAY_MS;
 const DESCRIPTION_BYTES_MAX: usize = 8 << 20;
 const LEDGER: &str = "ledger.json";
+const LAST_SET: &str = "set.json";
 const LAST_RELEASE: &str = "release.json";
 
 pub(super) struct Job {
@@ -107,33 +108,60 @@ impl Job {
     }
 
     async fn work(&self, mut ledger: Ledger) {
-        let mut round = (None, Instant::now());
+        let mut watch = Watch::new(Instant::now());
+        let mut last: Ingredients = disk::read_json(&self.place.directory.join(LAST_SET)).unwrap_or_default();
         loop {
             sleep(TICK).await;
             let _turn = self.shared.turn.lock().await;
-            let (state, now) = (self.context.state(), clock::unix_ms());
-            let (request, dumps) =
-                (state.backups.get(&self.name).copied().unwrap_or_default(), self.dumps(&state));
-            let newest_unix_ms = dumps.iter().flatten().map(|(_, snapshot)| snapshot.unix_ms).max();
-            if round.0 != newest_unix_ms {
-                round = (newest_unix_ms, Instant::now());
+            if disk::is_tight(&self.place.directory) {
+                self.place.give_up_cache();
             }
+            let (state, now) = (self.context.state(), clock::unix_ms());
+            let request = state.backups.get(&self.name).copied().unwrap_or_default();
+            let dumps = self.dumps(&state);
+            let present = Ingredients {
+                snapshots: dumps.iter().flatten().map(|(name, it)| (name.clone(), it.id.clone())).collect(),
+                fingerprint: self.fingerprint(&state).await,
+                site_version: state.site_version,
+            };
+            let news = watch.look(&present, &last, Instant::now());
+            if news == News::Release && ledger.run_unix_ms > 0 {
+                self.shared.wanted_unix_ms.send_replace(now);
+            }
+            let supply = match news {
+                News::Set => Supply::New,
+                News::None | News::Release if state.site.backups.is_empty() => Supply::OnlyRelease,
+                News::None | News::Release => Supply::Unchanged,
+            };
             let is_requested = request.index != 0 && request.index != ledger.answered;
             let has_round_ended =
-                dumps.is_ok() && (ledger.run_unix_ms == 0 || round.1.elapsed() >= ROUND_ENDS_AFTER);
+                dumps.is_ok() && (ledger.run_unix_ms == 0 || watch.has_round_ended(Instant::now()));
             let Some(run) =
-                ledger.offsite_due(request, newest_unix_ms, now).filter(|_| has_round_ended || is_requested)
+                ledger.offsite_due(request, supply, now).filter(|_| has_round_ended || is_requested)
             else {
                 continue;
             };
             (ledger.run_unix_ms, ledger.answered) = (now, request.index);
             Box::pin(self.carry_out(run, &state, &mut ledger)).await;
-            // A ledger that is lost costs one run.
+            // A file that is lost costs one run.
+            if ledger.failures == 0 {
+                watch.note_set();
+                last = present;
+                let _ = write_json(&self.place.directory.join(LAST_SET), &last);
+            }
             let _ = write_json(&self.place.directory.join(LEDGER), &ledger);
             self.book.send_modify(|book| {
                 (book.ledger, book.step, book.step_bytes) = (ledger.clone(), BackupStep::Idle, 0)
             });
         }
+    }
+
+    /// That of the holder's release.
+    async fn fingerprint(&self, state: &State) -> Option<Digest> {
+        let holder = state.release_reference()?;
+        let status = self.context.status().await?;
+        let report = status.fresh_reports().into_iter().find(|report| report.from == holder)?;
+        Some(report.release()?.comparison.as_ref()?.fingerprint)
     }
 
     /// The newest snapshot of each backup.
@@ -172,8 +200,7 @@ impl Job {
             ledger.proven_unix_ms = Some(unix_ms);
             self.set_step(BackupStep::Pruning);
             // The key may not allow it. Once the place is full, the next set fails.
-            let _ =
-                self.watched(bytes, self.expire(unix_ms)).await.map_err(|error| failure("thin out", error));
+            let _ = self.watched(bytes, self.expire(&id)).await.map_err(|error| failure("thin out", error));
         }
     }
 
@@ -183,6 +210,8 @@ impl Job {
         let mut files = Vec::new();
         for ((name, snapshot), spec) in originals.iter().zip(state.site.backups.values()) {
             let repository = Repository::of(&state.site, name, spec);
+            // The copy locks both repositories.
+            self.watched(0, repository.prepare()).await?;
             self.watched(snapshot.bytes, self.place.copy(&repository, snapshot)).await?;
             files.push(repository.file);
         }
@@ -192,26 +221,41 @@ impl Job {
             let snapshot = contents.copy_of(&original).ok_or_else(missing)?;
             dumps.insert(name, SetPart { snapshot, file: file.into() });
         }
-        let Release { description, code, images, .. } = self.release(state, &contents).await?;
+        // New data with the last release is better than no new set. The failure is still reported, so the set is tried again.
+        let (release, result) = match Box::pin(self.release(&contents)).await {
+            Ok(release) => (release, Ok(())),
+            Err(error) => match self.last_release(&contents) {
+                Some(last) => (last, Err(error)),
+                None => return Err(error),
+            },
+        };
+        let Release { description, code, images, .. } = release;
         // The tokens are here only if this is the token server.
         let read = |path: &str| Some((path.into(), secret_file::read(path).ok()?.to_string()));
         let tokens = state.site.token_files().into_iter().filter_map(read).collect();
         let site = state.site_history.last().map(|newest| newest.text.clone()).unwrap_or_default();
         let set = Set { format: offsite::FORMAT, site, description, tokens, dumps, code, images };
         self.watched(0, self.place.write_set(&set)).await?;
-        self.watched(0, self.list()).await.map(drop)
+        self.watched(0, self.list()).await?;
+        result
     }
 
-    async fn release(&self, state: &State, contents: &Contents) -> Result<Release, Error> {
-        let holder =
-            state.release_reference().ok_or_else(|| Error::Refused("no server has the release".into()))?;
-        let status = self.context.fresh_status().await;
-        let report = status.fresh_reports().into_iter().find(|report| report.from == holder);
-        let fingerprint = report.and_then(|report| Some(report.release()?.comparison.as_ref()?.fingerprint));
-        let (path, site_version) = (self.place.directory.join(LAST_RELEASE), state.site_version);
+    /// The one that was last sent, if the place still has it.
+    fn last_release(&self, contents: &Contents) -> Option<Release> {
         let is_there =
             |last: &Release| last.images.iter().chain([&last.code]).all(|it| contents.has(&it.snapshot.id));
-        let mut last = disk::read_json::<Release>(&path).filter(is_there);
+        disk::read_json(&self.place.directory.join(LAST_RELEASE)).filter(is_there)
+    }
+
+    async fn release(&self, contents: &Contents) -> Result<Release, Error> {
+        self.context.fresh_status().await;
+        // The site may have moved since the run began.
+        let state = &*self.context.state();
+        let holder =
+            state.release_reference().ok_or_else(|| Error::Refused("no server has the release".into()))?;
+        let fingerprint = self.fingerprint(state).await;
+        let (path, site_version) = (self.place.directory.join(LAST_RELEASE), state.site_version);
+        let mut last = self.last_release(contents);
         let is_current = |last: &mut Release| {
             fingerprint.is_some()
                 && (last.fingerprint, last.site_version) == (fingerprint, site_version)
@@ -220,20 +264,28 @@ impl Job {
         if let Some(last) = last.take_if(is_current) {
             return Ok(last);
         }
-        let description = self.watched(0, self.describe(state, holder)).await?;
-        let code = self.watched(0, self.store(state, holder, Part::Code, "code.tar")).await?;
+        let description = self.asking(holder, self.describe(state, holder)).await?;
+        let code = self.asking(holder, self.store(state, holder, Part::Code, "code.tar")).await?;
         let ids = image_ids(&description);
         let images = match last.filter(|last| image_ids(&last.description) == ids) {
             Some(last) => last.images,
             None if ids.is_empty() => None,
-            None => Some(self.watched(0, self.store(state, holder, Part::Images, "images.tar")).await?),
+            None => Some(self.asking(holder, self.store(state, holder, Part::Images, "images.tar")).await?),
         };
         let release = Release { fingerprint, site_version, description, code, images };
         write_json(&path, &release).map(|()| release)
     }
 
+    async fn asking<T>(
+        &self,
+        holder: NodeId,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.watched(0, self.shared.source.while_reporting(holder, work)).await
+    }
+
     async fn describe(&self, state: &State, holder: NodeId) -> Result<String, Error> {
-        let (mut dump, mut bytes) = (self.open(state, holder, Part::Description).await?, Vec::new());
+        let (mut dump, mut bytes) = (self.open(holder, Part::Description).await?, Vec::new());
         while let Some(chunk) = dump.read().await.map_err(blaming(state, holder))? {
             bytes.extend(chunk);
             if bytes.len() > DESCRIPTION_BYTES_MAX {
@@ -244,7 +296,7 @@ impl Job {
     }
 
     async fn store(&self, state: &State, holder: NodeId, part: Part, file: &str) -> Result<SetPart, Error> {
-        let (mut dump, mut writer) = (self.open(state, holder, part).await?, self.place.write_part(file)?);
+        let (mut dump, mut writer) = (self.open(holder, part).await?, self.place.write_part(file)?);
         let (unix_ms, from) = (clock::unix_ms(), state.name_of(holder));
         while let Some(chunk) = dump.read().await.map_err(blaming(state, holder))? {
             writer.write(&chunk).await?;
@@ -254,9 +306,9 @@ impl Job {
         Ok(SetPart { snapshot: Snapshot { id, unix_ms, bytes, from }, file: file.into() })
     }
 
-    async fn open(&self, state: &State, holder: NodeId, part: Part) -> Result<Dump, Error> {
+    async fn open(&self, holder: NodeId, part: Part) -> Result<Dump, Error> {
         if holder == self.context.me {
-            return Dump::local_part(state, &self.context.data_dir, &self.name, part).await;
+            return self.shared.source.part(&self.name, part).await;
         }
         Ok(Dump::part(self.shared.call.clone(), holder, &self.name, part))
     }
@@ -279,13 +331,13 @@ impl Job {
         Ok(())
     }
 
-    async fn expire(&self, proven_unix_ms: u64) -> Result<(), Error> {
+    async fn expire(&self, proven_id: &str) -> Result<(), Error> {
         let contents = self.place.list().await?;
         let sets = contents.sets();
         let ids = contents.with_parts(&expendable(
             &sets,
             KEEP,
-            Some(proven_unix_ms),
+            sets.iter().find(|set| set.id == proven_id).map(|set| set.unix_ms),
             Obstacle::Shrunk,
             clock::unix_ms(),
         ));
@@ -299,8 +351,8 @@ impl Job {
     /// Also publishes the sets.
     async fn list(&self) -> Result<Contents, Error> {
         let contents = self.place.list().await?;
-        self.shared.catalog.send_modify(|all| drop(all.insert(self.name.clone(), contents.sets())));
-        self.book.send_modify(|book| book.sets = contents.sets());
+        self.shared.catalog.send_modify(|all| drop(all.insert(self.name.clone(), contents.dated_sets())));
+        self.book.send_modify(|book| book.sets = contents.dated_sets());
         Ok(contents)
     }
 

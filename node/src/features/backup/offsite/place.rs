@@ -2,7 +2,7 @@
 //!
 //! | tag | snapshot |
 //! |---|---|
-//! | `set` | a [`Set`]. Its tags `uses=ID` name its parts |
+//! | `set` | a [`Set`]. Its tags `uses=ID` name its parts, and `at=` has the time of the oldest dump |
 //! | `complete` | a dump, as this server's own repository of that backup has it |
 //! | `part` | the code, or the images |
 //!
@@ -21,7 +21,7 @@ use tokio::process::Command;
 
 use super::super::error::Error;
 use super::super::program::Program;
-use super::super::repository::{self, Listed, Repository, read_secret};
+use super::super::repository::{self, AT, Listed, Repository, read_secret};
 use crate::api::unix_ms;
 
 const PART_TAG: &str = "part";
@@ -52,7 +52,11 @@ impl Place {
             timeout.args([ANSWER_WITHIN_SECONDS, "restic"]);
             Program::start(self.with_options(timeout)?.args(arguments))?.finish().await.map(drop)
         };
-        let Err(unread) = ask(&["cat", "config", "--no-lock"]).await else { return Ok(()) };
+        let Err(unread) = ask(&["cat", "config", "--no-lock"]).await else {
+            // The lock of an expiry that was interrupted would refuse every later set. If the key may delete none, there is none.
+            let _ = ask(&["unlock"]).await;
+            return Ok(());
+        };
         let has_answered = |words| unread.to_string().contains(words);
         if has_answered("wrong password") || has_answered("retrying") {
             return Err(unread);
@@ -63,6 +67,12 @@ impl Place {
     pub(super) async fn list(&self) -> Result<Contents, Error> {
         let json = self.run(&["snapshots", "--json", "--no-lock"]).await?;
         Ok(Contents(serde_json::from_slice::<Option<Vec<Listed>>>(&json)?.unwrap_or_default()))
+    }
+
+    /// restic fetches what it needs again.
+    pub(super) fn give_up_cache(&self) {
+        // Mostly it is missing, if this fails.
+        let _ = fs::remove_dir_all(self.directory.join("cache"));
     }
 
     /// Sends only what the place lacks.
@@ -78,7 +88,8 @@ impl Place {
     pub(super) async fn write_set(&self, set: &Set) -> Result<(), Error> {
         let bytes: u64 = set.parts().map(|part| part.snapshot.bytes).sum();
         let uses = String::from_iter(set.parts().map(|part| format!(",{USES}{}", part.snapshot.id)));
-        let tags = format!("{SET_TAG},bytes={bytes},from={}{uses}", set.code.snapshot.from);
+        let at = set.data_unix_ms().map(|unix_ms| format!(",{AT}{unix_ms}")).unwrap_or_default();
+        let tags = format!("{SET_TAG},bytes={bytes},from={}{uses}{at}", set.code.snapshot.from);
         let mut writer = self.store(SET_FILE, &tags)?;
         writer.write(&serde_json::to_vec(set)?).await?;
         repository::stored_id(writer).await.map(drop)
@@ -129,7 +140,17 @@ impl Place {
 }
 
 impl Contents {
-    /// The oldest first.
+    /// [`Self::sets`], each with the time of its oldest dump.
+    pub(super) fn dated_sets(&self) -> Vec<Snapshot> {
+        let mut sets = self.sets();
+        for set in &mut sets {
+            let listed = self.0.iter().find(|listed| listed.short_id == set.id);
+            set.unix_ms = listed.and_then(Listed::data_unix_ms).unwrap_or(set.unix_ms);
+        }
+        sets
+    }
+
+    /// With the time at which each was written, the oldest first.
     pub(super) fn sets(&self) -> Vec<Snapshot> {
         let as_set = |listed: &Listed| {
             listed.tag(SET_TAG).filter(|rest| rest.is_empty())?;
@@ -168,6 +189,19 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_set_is_as_old_as_its_oldest_dump() {
+        let json = r#"[
+            {"short_id": "new", "time": "1970-01-01T00:00:09Z", "tags": ["set", "bytes=1", "from=a", "at=2000"]},
+            {"short_id": "old", "time": "1970-01-01T00:00:03Z", "tags": ["set", "bytes=1", "from=a"]}
+        ]"#;
+        let sets = Contents(serde_json::from_str(json).unwrap()).dated_sets();
+        assert_eq!(
+            Vec::from_iter(sets.iter().map(|set| (&*set.id, set.unix_ms))),
+            [("old", 3_000), ("new", 2_000)]
+        );
+    }
 
     #[test]
     fn a_part_goes_with_the_last_set_that_uses_it_and_a_foreign_snapshot_stays() {
