@@ -50,6 +50,10 @@ impl Stamp {
         Self { inode: file.ino(), bytes: file.len(), changed_ns }
     }
 
+    pub(crate) const fn inode(self) -> u64 {
+        self.inode
+    }
+
     pub(crate) fn changed_unix_ms(self) -> u64 {
         (self.changed_ns / 1_000_000).try_into().unwrap_or(0)
     }

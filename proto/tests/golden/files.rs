@@ -5,6 +5,7 @@ use stead_proto::features::files::outlook::Growth;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::standstill::Standstill;
+use stead_proto::features::files::unsaved::{SaveObstacle, Unsaved};
 use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Omitted};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
@@ -75,6 +76,14 @@ pub(crate) fn add(samples: &mut Samples) {
     }
     let growth = Growth { entries_per_day: 300, large_database: Some("shop.db".into()) };
     samples.add("files::FilesSeen::growth", FilesSeen { growth, ..seen() }, LIMIT);
+    let unsaved = Unsaved { ms: 70_000, obstacle: Some(SaveObstacle::NoRoom) };
+    samples.add("files::FilesSeen::unsaved", FilesSeen { unsaved: Some(unsaved), ..seen() }, LIMIT);
+    samples.add("unsaved::Unsaved", unsaved, LIMIT);
+    samples.add_all(
+        "unsaved::SaveObstacle",
+        every!(SaveObstacle: Unreachable; Refused; NoRoom; Fails; TooLarge;),
+        LIMIT,
+    );
     let held = FilesSeen { is_held: true, answer: Some((251, FilesAnswer::Done)), ..seen() };
     let request = FilesRequest { index: 251, unix_ms: UNIX_MS, order: FilesOrder::Reject };
     let answers =

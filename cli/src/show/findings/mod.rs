@@ -25,7 +25,7 @@ use crate::features::{
 };
 use crate::json::{Finding, Mesh};
 
-const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 24] = [
+const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 25] = [
     endpoints::findings,
     servers::findings,
     floods::findings,
@@ -42,6 +42,7 @@ const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 24] = [
     database::findings::findings,
     fence::findings::findings,
     files::findings::findings,
+    files::unsaved::findings,
     firewall::findings::findings,
     forwarding::findings::findings,
     jobs::findings::findings,

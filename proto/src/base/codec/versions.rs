@@ -379,6 +379,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 22, to: "IncidentKind", name: "FilesLost" },
     Added { version: 22, to: "Listing", name: "scope" },
     Added { version: 22, to: "Chunk", name: "Age" },
+    Added { version: 22, to: "FilesSeen", name: "unsaved" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -21,6 +21,7 @@ pub mod sqlite;
 pub mod standstill;
 mod state;
 pub mod undo;
+pub mod unsaved;
 
 pub use entry::{Content, Entry, Merge};
 pub use path::{FilePath, RESERVED, directories_above};
@@ -74,6 +75,9 @@ pub struct FilesSeen {
     pub standstill: Option<Standstill>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub growth: Growth,
+    /// On a holder whose Redis saves here without a log.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unsaved: Option<unsaved::Unsaved>,
 }
 
 impl FilesSeen {

@@ -138,6 +138,9 @@ impl Offer {
             | Question::Pages { .. }
             | Question::ReadUnless { .. }
             | Question::EmptyDirectories { .. }
+            | Question::Layout(_)
+            | Question::Pieces { .. }
+            | Question::Ranges(_)
             | Question::HasTaken(_) => None,
         };
         answer.unwrap_or(Answer::Unready)
