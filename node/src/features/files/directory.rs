@@ -17,6 +17,7 @@ use super::empty_directories::Followed;
 use super::follower::Follower;
 use super::handover;
 use super::job::{Job, PATIENCE, Remote, silence_text};
+use super::layout;
 use super::peer::Peer as _;
 use super::replica::{Braking, Replica, Scan};
 use super::scripts::Scripts;
@@ -88,7 +89,12 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
     while job.is_wanted() {
         let (is_holder, mut directories_made) = (is_holder(job), Ok(()));
         replica.is_holder.store(is_holder, Ordering::Relaxed);
+        if job.context.states.borrow().version >= layout::SINCE {
+            replica.begin_layout();
+        }
         for due in handover::due(job, &handed_over) {
+            // No event tells of a write through a mapping, or through a hard link that has come and gone.
+            replica.doubt_watcher();
             scanner.scan(job, replica);
             let is_read = scanner.last.as_ref().is_ok_and(|scan| scan.failure.is_none());
             let result = if is_read {
@@ -112,7 +118,11 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
             let (peer, heard_before) =
                 (Remote { job, runtime, node, gives_up: &|| false }, follower.heard_at);
             has_more |= follower.pull(replica, (node, &followers), &peer, end);
-            if !is_holder && peer.sends_differences() && follower.heard_at != heard_before {
+            if !is_holder
+                && !replica.has_layout()
+                && peer.sends_differences()
+                && follower.heard_at != heard_before
+            {
                 directories_made =
                     directories_made.and(replica.tree().and_then(|tree| empty.follow(&tree, run, &peer)));
             }
@@ -121,6 +131,9 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         replica.set_progress(followers.values().map(Follower::progress).collect());
         if has_scanned || has_more {
             stored.update(replica);
+        }
+        if has_scanned {
+            replica.give_way();
         }
         totals.update(replica);
         let mut seen = seen(job, &totals, &scanner.last, &followers, since, PATIENCE + 4 * pause);
@@ -149,6 +162,10 @@ pub(super) fn run(job: &Job, runtime: &Runtime, replica: &Replica, home: &Path) 
         };
         let rest = scanner.next.saturating_duration_since(Instant::now());
         job.pause(if has_more { Duration::ZERO } else { rest }, is_urgent);
+    }
+    // Otherwise the next thread would bring back the files that were deleted last.
+    if let Err(error) = replica.store() {
+        tracing::debug!(files = %job.name, %error, "cannot store the index");
     }
 }
 
@@ -319,9 +336,7 @@ fn seen(
         waiting: followers.values().map(Follower::waiting).sum::<usize>().try_into().unwrap_or(u32::MAX),
         behind_ms: followers
             .iter()
-            .filter_map(|(peer, follower)| {
-                Some((*peer, behind(follower)?.as_millis().try_into().unwrap_or(u32::MAX)))
-            })
+            .filter_map(|(peer, follower)| Some((*peer, job.behind_ms(&follower.lag)?)))
             .collect(),
         problem: scan
             .failure

@@ -11,9 +11,10 @@ use stead_proto::id::NodeId;
 
 use super::batch::{self, Batch};
 use super::job::PATIENCE;
+use super::lag::Lag;
 use super::messages::{Answer, Cursor, Question};
 use super::peer::{Peer, ReadAhead};
-use super::replica::{Merged, Progress, Replica};
+use super::replica::{Failure, Merged, Progress, Replica};
 
 /// No more changes are read while so many wait.
 const WAITING_MAX: usize = 10_000;
@@ -26,6 +27,8 @@ pub(super) struct Follower {
     /// Since when each change waits for its author's own word.
     deferred: BTreeMap<FilePath, Instant>,
     cursor: Cursor,
+    /// The same for directories and links.
+    layout_cursor: Cursor,
     /// All changes up to this sequence of the cursor's run are here.
     taken_until: u64,
     waiting: VecDeque<Change>,
@@ -35,6 +38,8 @@ pub(super) struct Follower {
     listed_at: Option<Instant>,
     /// All that the peer had at this time is here.
     pub(super) complete_at: Option<Instant>,
+    /// How far that lies back.
+    pub(super) lag: Lag,
     pub(super) heard_at: Option<Instant>,
     /// The first file that cannot be taken, and why.
     pub(super) failure: Option<(FilePath, String)>,
@@ -86,6 +91,12 @@ impl Follower {
             return false;
         }
         let pull = Pull { replica, from, others, peer, end };
+        // Directories come before their files, and go after them.
+        let has_layout = self.list_layout(&pull).and_then(|has_all| replica.arrange().map(|()| has_all));
+        if let Err(error) = replica.announce(self.waiting.iter().map(|change| (&change.path, &change.entry)))
+        {
+            tracing::debug!(%error, "cannot log the changes that are about to be taken");
+        }
         while self.take_batch(&pull) {
             if Instant::now() >= end && !self.waiting.is_empty() {
                 return self.has_progress;
@@ -94,9 +105,20 @@ impl Follower {
         if !self.take_each(&pull) {
             return self.has_progress;
         }
+        let is_arranged = match replica.arrange().and(has_layout) {
+            Ok(has_all) => has_all,
+            Err((path, error)) => {
+                self.failure = Some((path, crate::base::disk::explain(&error)));
+                false
+            }
+        };
         // The failure of a sync shows when the index is stored.
-        if self.waiting.is_empty() && replica.sync().is_ok() {
-            (self.complete_at, self.failure) = (self.listed_at.or(self.complete_at), None);
+        if is_arranged && self.waiting.is_empty() && replica.sync().is_ok() {
+            if let Some(listed_at) = self.listed_at {
+                self.complete_at = Some(listed_at);
+                self.lag.advance(listed_at, Instant::now());
+            }
+            self.failure = None;
             self.taken_until = self.cursor.sequence;
             self.deferred.clear();
             if self.listed_at.is_some() {
@@ -104,6 +126,30 @@ impl Follower {
             }
         }
         self.has_progress && self.listed_at.is_none()
+    }
+
+    /// Reads the peer's changes of directories and links as far as those of its files were read. Returns whether it has got there.
+    fn list_layout(&mut self, pull: &Pull<'_>) -> Result<bool, Failure> {
+        let mut has_asked = false;
+        while pull.replica.has_layout()
+            && (self.layout_cursor.run != self.cursor.run
+                || self.layout_cursor.sequence < self.cursor.sequence)
+        {
+            if has_asked && Instant::now() >= pull.end {
+                return Ok(false);
+            }
+            let Some(Answer::Layout { items, next }) = pull.peer.ask(Question::Layout(self.layout_cursor))
+            else {
+                return Ok(false);
+            };
+            pull.replica.take_items(items)?;
+            self.layout_cursor = next;
+            has_asked = true;
+            if next.run != self.cursor.run {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Takes the first small files. Returns whether there were enough for a batch.

@@ -18,7 +18,7 @@ use crate::base::replace;
 const PAGE_ENTRIES_MAX: usize = 5_000;
 /// Of an encoded entry at most: without its path and authors, and for each author.
 const ENTRY_BYTES_MAX: [usize; 2] = [64, 18];
-const STORED_BYTES_MAX: usize = 512 << 20;
+pub(super) const STORED_BYTES_MAX: usize = 512 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Index {

@@ -16,10 +16,8 @@ use stead_proto::features::files::history::KEEP_EVERY_MS;
 use stead_proto::features::files::undo::{Receipt, Runs, Undo};
 use stead_proto::id::NodeId;
 
-use super::trash::{Trash, day, name_of};
+use super::trash::{JOURNAL, Trash, day, name_of};
 use crate::base::replace;
-
-const NAME: &str = ".stead-journal";
 
 /// A change, and what it has taken of its sender's quota.
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,7 +72,7 @@ impl Journal {
 
     pub(super) fn append(&mut self, trash: &Trash, line: Line) -> io::Result<()> {
         self.count(&line);
-        let path = trash.make_day(line.unix_ms)?.join(NAME);
+        let path = trash.make_day(line.unix_ms)?.join(JOURNAL);
         // The line end comes first, because the last write may have been torn.
         let text = format!("\n{}", serde_json::to_string(&line)?);
         File::options()
@@ -127,7 +125,7 @@ fn is_recent(line: &Line, now_unix_ms: u64) -> bool {
 }
 
 fn lines(directory: &Path) -> impl Iterator<Item = Line> + use<> {
-    let texts = File::open(directory.join(NAME))
+    let texts = File::open(directory.join(JOURNAL))
         .into_iter()
         .flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
     texts.filter_map(|text| serde_json::from_slice(&text).ok())

@@ -7,6 +7,8 @@ use stead_proto::features::files::brake::FilesAnswer;
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::{Entry, FilePath};
 
+use super::layout::Item;
+
 pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
 /// So many of the longest paths fit into a frame.
 pub(super) const FILES_PER_READ_MAX: usize = 250;
@@ -62,6 +64,14 @@ pub(super) enum Question {
     EmptyDirectories {
         unless: Option<u64>,
     },
+    /// This and the following are from mesh version 22 on. Like `Changes`, for the subdirectories and links.
+    Layout(Cursor),
+    /// The pieces of the last snapshot that the peer has asked for, from this number on.
+    Pieces {
+        first: u32,
+    },
+    /// Parts of that snapshot, by their offsets and lengths. One chunk in all.
+    Ranges(Vec<(u64, u32)>),
 }
 
 /// A state of a mirror.
@@ -162,6 +172,19 @@ pub(super) enum Answer {
     /// The asker has it already.
     Same,
     EmptyDirectories(EmptyDirectories),
+    Layout {
+        items: Vec<(FilePath, Item)>,
+        next: Cursor,
+    },
+    /// Empty at the end.
+    Pieces(Vec<Piece>),
+}
+
+/// A part of a snapshot, whose ends its content has chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Piece {
+    pub(super) bytes: u16,
+    pub(super) hash: [u8; 8],
 }
 
 /// How many of the first files or blocks, of these sizes, fit into one chunk.

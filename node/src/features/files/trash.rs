@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use stead_proto::features::files::FilePath;
 use stead_proto::features::files::history::{KEPT_MS, KEPT_MS_MIN};
-use stead_proto::limits::FREE_BYTES_MIN;
+use stead_proto::limits::{FREE_BYTES_MIN, FREE_INODES_MIN};
 
 use super::tree::modified_unix_ms;
 use crate::base::clock;
@@ -20,6 +20,10 @@ use crate::base::replace::{self, Replacement};
 
 /// With less room, the trash is emptied sooner. Copying stops at half of this.
 const ROOMY_BYTES: u64 = 2 * FREE_BYTES_MIN;
+/// With less, all that stead keeps for an undo is given up, the oldest first. Then the copying need not stop.
+const TIGHT_BYTES: u64 = FREE_BYTES_MIN + FREE_BYTES_MIN / 4;
+/// The record of a day's changes, which also counts the quota.
+pub(super) const JOURNAL: &str = ".stead-journal";
 const LATER: &str = ".stead-later";
 
 /// Has a directory for each day.
@@ -109,7 +113,49 @@ impl Trash {
                 let _ = fs::remove_dir_all(entry.path().join(LATER));
             }
         }
+        self.give_way();
     }
+
+    /// Deletes the oldest days for as long as the disk is tight: the site needs the room more than its past.
+    pub(super) fn give_way(&self) {
+        self.give_way_while(|| is_tight(&self.0));
+    }
+
+    pub(super) fn give_way_while(&self, is_tight: impl Fn() -> bool) {
+        if !is_tight() {
+            return;
+        }
+        let mut days = Vec::from_iter(entries(&self.0));
+        days.sort();
+        for directory in days {
+            let mut has_deleted = false;
+            for kept in entries(&directory).filter(|kept| !kept.ends_with(JOURNAL)) {
+                has_deleted |= fs::remove_dir_all(&kept).or_else(|_| fs::remove_file(&kept)).is_ok();
+            }
+            if has_deleted {
+                tracing::info!(directory = %directory.display(), "emptied a day of the trash, because the disk is nearly full");
+            }
+            if !is_tight() {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether the disk of `path` is so full that stead gives up what it keeps there for an undo.
+pub(super) fn is_tight(path: &Path) -> bool {
+    // Unit tests also run on small disks.
+    if cfg!(test) {
+        return false;
+    }
+    let Ok(disk) = rustix::fs::statvfs(path) else { return false };
+    // Some file systems have no fixed number of inodes.
+    let lacks_inodes = disk.f_files > 0 && disk.f_favail < 2 * FREE_INODES_MIN;
+    lacks_inodes || disk.f_bavail.saturating_mul(disk.f_frsize) < TIGHT_BYTES
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 pub(super) fn make_directory(path: &Path) -> io::Result<()> {

@@ -11,12 +11,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ring::digest::{Context, SHA256};
 use rustix::fs::{
-    AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fgetxattr, fsetxattr, linkat, mkdirat, openat, renameat,
-    renameat_with, unlinkat,
+    AtFlags, Mode, OFlags, RenameFlags, XattrFlags, fgetxattr, fsetxattr, linkat, mkdirat, openat,
+    readlinkat, renameat, renameat_with, symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 use stead_proto::features::files::spec::Intake;
@@ -24,6 +24,7 @@ use stead_proto::features::files::{Content, FilePath, RESERVED};
 use stead_proto::limits::FILES_MAX;
 use tokio::process::Command;
 
+use super::layout::{Found, Shape};
 use super::omissions::Omission;
 use super::sandbox::{self, Purpose, User};
 use super::watcher::{Paths, Watcher, is_below};
@@ -90,6 +91,9 @@ pub(super) struct Walk {
     pub(super) executable: Vec<FilePath>,
     pub(super) of_other_users: Vec<(FilePath, u16)>,
     pub(super) subdirectories: Vec<FilePath>,
+    pub(super) links: Vec<FilePath>,
+    /// Those of the files with several names.
+    pub(super) linked_inodes: Vec<u64>,
     /// The first directory that cannot be read.
     pub(super) failure: Option<String>,
     /// Those that are still to be listed.
@@ -194,6 +198,93 @@ impl Tree {
         let _ = self.as_owner(|| {
             Ok(unlinkat(self.parent(path, open_directory)?, path.parts().1, AtFlags::REMOVEDIR)?)
         });
+    }
+
+    /// The directory or the link at a path.
+    pub(super) fn shape_at(&self, path: &FilePath) -> io::Result<Found> {
+        let found = self.as_owner(|| {
+            let (directory, name) = (self.parent(path, open_directory)?, path.parts().1);
+            let entry = no_follow::path_of(&directory).join(OsStr::from_bytes(name)).symlink_metadata()?;
+            let shape = if entry.is_dir() {
+                Some(Shape::Directory { mode: self.mode_of_directory_to_send(&entry) })
+            } else if entry.is_symlink() {
+                // Something else may have taken its place just now.
+                readlinkat(&directory, name, Vec::new())
+                    .ok()
+                    .map(|target| Shape::Link { target: target.into_bytes() })
+            } else {
+                None
+            };
+            Ok(Found { shape, modified_unix_ms: modified_unix_ms(&entry) })
+        });
+        found.or_else(|error| if is_absent(&error) { Ok(Found::default()) } else { Err(error) })
+    }
+
+    /// Makes a link or a directory, or gives a directory its mode. Returns `false` if something else has its name, or that of a parent.
+    pub(super) fn make_shape(&self, path: &FilePath, shape: &Shape) -> io::Result<bool> {
+        ensure_room(&self.root, 0)?;
+        let made = self.as_owner(|| {
+            let (parent, name) = (self.make_parent(path, false)?, path.parts().1);
+            match shape {
+                Shape::Link { target } => Ok(symlinkat(target.as_slice(), &parent, name)?),
+                Shape::Directory { mode } => {
+                    let directory = self.enter(&parent, name, false)?;
+                    // The owner cannot change a directory that another user has made.
+                    if directory.metadata()?.uid() == self.owner.0 {
+                        directory.set_permissions(Permissions::from_mode((*mode).into()))?;
+                    }
+                    Ok(())
+                }
+            }
+        });
+        match made {
+            Ok(()) => Ok(true),
+            Err(error) if is_absent(&error) || error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns `false` if it is gone already, or is a directory that still has entries.
+    pub(super) fn remove_shape(&self, path: &FilePath, shape: &Shape) -> io::Result<bool> {
+        let flags = if shape.is_directory() { AtFlags::REMOVEDIR } else { AtFlags::empty() };
+        match self.as_owner(|| Ok(unlinkat(self.parent(path, open_directory)?, path.parts().1, flags)?)) {
+            Ok(()) => Ok(true),
+            Err(error) if is_absent(&error) || error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A directory that is gone, or belongs to another user, is left alone.
+    pub(super) fn set_time_of_directory(&self, path: &FilePath, unix_ms: u64) {
+        let _ = self.as_owner(|| {
+            let directory = open_directory(&*self.parent(path, open_directory)?, path.parts().1)?;
+            if modified_unix_ms(&directory.metadata()?) == unix_ms {
+                return Ok(());
+            }
+            directory.set_modified(time_of(unix_ms))
+        });
+    }
+
+    pub(super) fn set_time_of_file(&self, path: &FilePath, unix_ms: u64) -> io::Result<()> {
+        let file = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
+        match self.as_owner(|| file.set_modified(time_of(unix_ms))) {
+            // Only a file's own user may do that. One with a single name is nowhere else, and the owner could replace it anyhow.
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && file.metadata()?.nlink() == 1 =>
+            {
+                file.set_modified(time_of(unix_ms))
+            }
+            result => result,
+        }
+    }
+
+    /// The copy has the user and the group of the top directory. Those who can use this one only by others get the rights that they have there.
+    fn mode_of_directory_to_send(&self, directory: &Metadata) -> u16 {
+        let is_like_top = (directory.uid(), directory.gid()) == self.owner;
+        let of_top = if is_like_top { 0 } else { self.mode & 0o770 };
+        let is_for_other_group = directory.gid() != self.owner.1 && directory.mode() & 0o010 != 0;
+        let of_others = if is_for_other_group { self.mode & 0o005 } else { 0 };
+        u16::try_from(directory.mode() & 0o3777 | of_top | of_others).unwrap_or_default()
     }
 
     /// Makes an empty database for all who may write to the directory, unless something has that name.
@@ -476,6 +567,9 @@ impl Walk {
                 if found.mode() & 0o111 != 0 {
                     self.executable.push(file.clone());
                 }
+                if found.nlink() > 1 {
+                    self.linked_inodes.push(found.ino());
+                }
                 if tree.is_of_other_user(found) {
                     self.of_other_users.push((file.clone(), tree.mode_to_send(found)));
                 }
@@ -486,7 +580,12 @@ impl Walk {
                 self.subdirectories.extend((self.subdirectories.len() < FILES_MAX).then_some(directory));
                 return self.directories.push(path);
             }
-            Ok(_) if found.is_symlink() => Omission::Link,
+            Ok(link) if found.is_symlink() => {
+                if self.links.len() < FILES_MAX {
+                    self.links.push(link);
+                }
+                Omission::Link
+            }
             Ok(_) => Omission::Device,
             Err(_) => Omission::LongPath,
         };
@@ -534,8 +633,7 @@ impl Partial {
 
     fn describe(&self, mode: u16, modified_unix_ms: u64) -> io::Result<()> {
         self.file.set_permissions(Permissions::from_mode(u32::from(mode) & 0o777 | 0o400))?;
-        let modified = UNIX_EPOCH.checked_add(Duration::from_millis(modified_unix_ms));
-        self.file.set_modified(modified.unwrap_or(UNIX_EPOCH))
+        self.file.set_modified(time_of(modified_unix_ms))
     }
 }
 
@@ -564,6 +662,10 @@ fn is_partial(name: &[u8]) -> bool {
 pub(super) fn modified_unix_ms(file: &Metadata) -> u64 {
     let since = file.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     since.and_then(|since| since.as_millis().try_into().ok()).unwrap_or_default()
+}
+
+fn time_of(unix_ms: u64) -> SystemTime {
+    UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms)).unwrap_or(UNIX_EPOCH)
 }
 
 /// Each place is a directory and a name in it. The index must not know of a change that a power cut undoes.

@@ -41,11 +41,23 @@ pub(super) struct Watcher {
     changed: Paths,
     /// Those of them that nobody is still writing, as far as is known.
     finished: Paths,
+    /// If it keeps them apart: the directories that have only got another time.
+    retimed: Option<Paths>,
 }
 
 impl Watcher {
     pub(super) fn new() -> Self {
         Self { inotify: inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok(), ..Self::default() }
+    }
+
+    /// To this one, a new time of a directory is no reason to look at all that is in it.
+    pub(super) fn with_times_apart() -> Self {
+        Self { retimed: Some(Paths::new()), ..Self::new() }
+    }
+
+    /// Up to the last look at the events.
+    pub(super) fn take_retimed(&mut self) -> Paths {
+        self.retimed.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// `inner` is the path of `directory` within the top one.
@@ -100,6 +112,12 @@ impl Watcher {
             }
             let Some((directory, name)) = self.directories.get(&event.wd()).zip(name) else { continue };
             let Ok(path) = FilePath::try_from([directory, name].concat()) else { continue };
+            if kinds == ReadFlags::MODIFY | ReadFlags::ISDIR
+                && let Some(retimed) = &mut self.retimed
+            {
+                retimed.insert(path);
+                continue;
+            }
             if kinds.intersects(ReadFlags::CLOSE_WRITE | ReadFlags::MOVED_TO)
                 || kinds.contains(ReadFlags::CREATE | ReadFlags::ISDIR)
             {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 const DELETION_KEPT_MS: u64 = 60 * DAY_MS;
 /// Servers that have ever changed one file.
 const AUTHORS_MAX: usize = 64;
+/// A server signs a *touch*, which changes only a file's time, with this bit in its number. So a version tells touches from writes.
+const TOUCH: u64 = 1 << 63;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
@@ -26,7 +28,7 @@ pub struct Content {
     pub bytes: u64,
     /// The permission bits.
     pub mode: u16,
-    /// For the copies. It alone is no change.
+    /// Applications expire sessions and caches by it, so it alone is a change too.
     pub modified_unix_ms: u64,
 }
 
@@ -52,9 +54,14 @@ impl Entry {
         me: NodeId,
         now_unix_ms: u64,
     ) -> Option<Self> {
-        let at = before.map_or(0, |before| before.of(me)).saturating_add(1).max(now_unix_ms);
-        let entry = Self { version: Vec::from([(me, at)]), content };
-        (entry.identity() != before.and_then(Self::identity)).then(|| entry.after(before))
+        let earlier = before.and_then(|before| before.content);
+        if content == earlier {
+            return None;
+        }
+        let is_touch = content.map(Content::identity) == earlier.map(Content::identity);
+        let author = if is_touch { NodeId(me.0 | TOUCH) } else { me };
+        let at = before.map_or(0, |before| before.of(author)).saturating_add(1).max(now_unix_ms);
+        Some(Self { version: Vec::from([(author, at)]), content }.after(before))
     }
 
     /// What to do about this entry of a peer.
@@ -68,16 +75,12 @@ impl Entry {
                 None => Merge::Note(next),
             };
         };
-        let hash = |entry: &Self| entry.content.map(|content| content.hash);
-        let rank = |entry: &Self| (entry.content.is_some(), entry.latest(), entry.identity());
         match (own.includes(self), self.includes(own)) {
             (true, _) if self.identity() == own.identity() => Merge::Ignore,
             (true, false) => Merge::Ignore,
-            _ if self.identity() == own.identity() => Merge::Note(next),
+            _ if self.content == own.content => Merge::Note(next),
             (false, true) => Merge::Take(next),
-            _ if rank(own) > rank(self) => Merge::Repeat,
-            _ if own.content.is_none() || hash(own) == hash(self) => Merge::Take(next),
-            _ => Merge::TakeBeside(next),
+            _ => self.settle_conflict(own, next),
         }
     }
 
@@ -90,13 +93,36 @@ impl Entry {
     /// The server that has made the last change, if this entry is to be believed.
     #[must_use]
     pub fn author(&self) -> Option<NodeId> {
-        self.version.iter().max_by_key(|(_, at)| *at).map(|(node, _)| *node)
+        self.version.iter().max_by_key(|(_, at)| *at).map(|(node, _)| NodeId(node.0 & !TOUCH))
     }
 
     /// Whether it is a deletion that may be forgotten.
     #[must_use]
     pub fn is_expired(&self, now_unix_ms: u64) -> bool {
         self.content.is_none() && now_unix_ms.saturating_sub(self.latest()) > DELETION_KEPT_MS
+    }
+
+    /// Neither version includes the other. A file that is in use beats its deletion, a write beats a touch, and the later of two
+    /// changes of one kind wins.
+    fn settle_conflict(&self, own: &Self, next: Self) -> Merge {
+        let (its, ours) = match (self.content, own.content) {
+            (Some(its), Some(ours)) => (its, ours),
+            (Some(_), None) => return Merge::Take(next),
+            (None, _) => return Merge::Repeat,
+        };
+        if its.identity() == ours.identity() {
+            if ours.modified_unix_ms >= its.modified_unix_ms {
+                return Merge::Note(Self { content: own.content, ..next });
+            }
+            return Merge::Take(next);
+        }
+        match (own.includes_writes(self), self.includes_writes(own)) {
+            (true, false) => Merge::Repeat,
+            (false, true) => Merge::Take(next),
+            _ if (own.latest(), ours.identity()) > (self.latest(), its.identity()) => Merge::Repeat,
+            _ if its.hash == ours.hash => Merge::Take(next),
+            _ => Merge::TakeBeside(next),
+        }
     }
 
     /// Its content, in a version that also includes `other`. The authors of long ago give way if there are too many.
@@ -114,6 +140,11 @@ impl Entry {
         other.version.iter().all(|(node, at)| self.of(*node) >= *at)
     }
 
+    fn includes_writes(&self, other: &Self) -> bool {
+        let mut writes = other.version.iter().filter(|(node, _)| node.0 & TOUCH == 0);
+        writes.all(|(node, at)| self.of(*node) >= *at)
+    }
+
     fn of(&self, node: NodeId) -> u64 {
         self.version.iter().filter(|(by, _)| *by == node).map(|(_, at)| *at).max().unwrap_or_default()
     }
@@ -123,7 +154,15 @@ impl Entry {
     }
 
     fn identity(&self) -> Option<([u8; 32], u16)> {
-        self.content.map(|content| (content.hash, content.mode))
+        self.content.map(Content::identity)
+    }
+}
+
+impl Content {
+    /// All but its time.
+    #[must_use]
+    pub const fn identity(self) -> ([u8; 32], u16) {
+        (self.hash, self.mode)
     }
 }
 
@@ -152,7 +191,32 @@ mod tests {
             (deleted.merge(Some(&a), 0), a.merge(Some(&deleted), 0)),
             (Merge::Repeat, Merge::Take(_))
         ));
-        assert!(matches!(change(None, 3, Some(2), 50).merge(Some(&a), 0), Merge::Note(_)), "equal contents");
+    }
+
+    #[test]
+    fn of_two_equal_files_the_later_time_stays() {
+        let (early, late) = (change(None, 1, Some(2), 20), change(None, 2, Some(2), 50));
+        let (Merge::Note(noted), Merge::Take(taken)) =
+            (early.merge(Some(&late), 0), late.merge(Some(&early), 0))
+        else {
+            panic!("the two servers disagree");
+        };
+        assert_eq!(noted, taken);
+        assert_eq!(taken.content, late.content);
+    }
+
+    #[test]
+    fn a_touch_beats_a_later_deletion_and_gives_way_to_an_earlier_write() {
+        let base = change(None, 1, Some(1), 10);
+        let written = change(Some(&base), 2, Some(2), 20);
+        let touched = change(Some(&base), 1, Some(1), 30);
+        let deleted = change(Some(&base), 2, None, 40);
+
+        assert_eq!(touched.author(), Some(NodeId(1)));
+        assert_eq!(deleted.merge(Some(&touched), 0), Merge::Repeat);
+        assert!(matches!(touched.merge(Some(&deleted), 0), Merge::Take(_)));
+        assert_eq!(touched.merge(Some(&written), 0), Merge::Repeat);
+        assert!(matches!(written.merge(Some(&touched), 0), Merge::Take(_)));
     }
 
     #[test]

@@ -3,7 +3,9 @@
 //! **Invariant.** A file is replaced or deleted only right after it was compared with the index, and only once its
 //! old content is in the trash or beside it. One thread changes a replica; any may read it.
 
+mod arrivals;
 mod scan;
+mod shapes;
 
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
@@ -24,6 +26,7 @@ use stead_proto::limits::FILES_MAX;
 use super::batch::Batch;
 use super::index::{Index, Known};
 use super::intake::Receiver;
+use super::layout::Layout;
 use super::messages::{Answer, CHUNK_BYTES, Cursor, EmptyDirectories, FILES_PER_READ_MAX, Question, Taken};
 use super::omissions::{self, Omission};
 use super::trash::{Trash, make_directory};
@@ -31,8 +34,10 @@ use super::tree::{Staged, Tree, Unusable, length};
 use super::watcher::{Paths, Watcher};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
+use arrivals::Arrivals;
 pub(super) use scan::{Braking, Scan};
 use scan::{Lost, is_part_of, may_belong_to_database};
+pub(super) use shapes::Failure;
 
 pub(super) struct Replica {
     me: NodeId,
@@ -42,9 +47,12 @@ pub(super) struct Replica {
     pub(super) receiver: Receiver,
     inner: RwLock<Inner>,
     watcher: Mutex<Watcher>,
+    arrivals: Mutex<Arrivals>,
+    /// Whether all servers know directories and links with versions.
+    copies_layout: AtomicBool,
     /// Whether a peer has said that it has new changes.
     is_hurried: AtomicBool,
-    /// Whether the others get this server's empty directories.
+    /// Whether the others get the times of this server's directories.
     pub(super) is_holder: AtomicBool,
 }
 
@@ -63,8 +71,14 @@ struct Inner {
     files: usize,
     /// Random. Sequences of another run mean nothing.
     run: u64,
-    /// The directory, and when its last scan began. `None` while it is not usable.
+    /// The directory, and the time up to which the index has all its changes. `None` while it is not usable.
     scanned: Option<(Arc<Tree>, Instant)>,
+    last_scan_at: Option<Instant>,
+    layout: Layout,
+    /// At the last scan.
+    was_holder: bool,
+    /// What an earlier agent had begun to take, until the first scan.
+    interrupted: arrivals::Entries,
     /// The files that are gone or were replaced by older ones, and that the index still has as they were.
     lost: Lost,
     /// When a scan last looked at everything.
@@ -100,14 +114,21 @@ struct Change<'a> {
 
 impl Replica {
     pub(super) fn open(me: NodeId, path: &Path, home: PathBuf, intake: Intake) -> Self {
-        let index = Index::load(&home.join("index")).unwrap_or_default();
+        let mut index = Index::load(&home.join("index")).unwrap_or_default();
+        let layout = shapes::load(&home, index.id);
+        index.sequence = index.sequence.max(layout.last_sequence());
+        let arrivals = Arrivals::new(&home);
+        let run = crate::base::random::number();
+        let inner = Inner { index, run, layout, interrupted: arrivals.read(), ..Inner::default() };
         Self {
             me,
             path: path.into(),
             receiver: Receiver::new(intake, &home),
             home,
-            inner: Inner { index, run: crate::base::random::number(), ..Inner::default() }.into(),
+            copies_layout: inner.layout.has_begun.into(),
+            inner: inner.into(),
             watcher: Mutex::default(),
+            arrivals: arrivals.into(),
             is_hurried: AtomicBool::new(false),
             is_holder: AtomicBool::new(false),
         }
@@ -119,9 +140,11 @@ impl Replica {
 
     /// A report with nothing but what is not copied. `databases` have sections of their own.
     pub(super) fn omissions(&self, acknowledged: &[String], databases: &[&str]) -> FilesSeen {
-        let skipped = &self.inner().skipped;
-        let others =
-            skipped.iter().filter(|(path, _)| !databases.iter().any(|database| is_part_of(path, database)));
+        let Inner { skipped, layout, .. } = &*self.inner();
+        let is_copied = |path: &[u8]| {
+            layout.has_link(path) || databases.iter().any(|database| is_part_of(path, database))
+        };
+        let others = skipped.iter().filter(|(path, _)| !is_copied(path));
         omissions::seen(acknowledged, others.map(|(path, why)| (path.as_slice(), *why)))
     }
 
@@ -142,7 +165,39 @@ impl Replica {
         self.trash().expire(now);
         // Otherwise a file that a power cut takes would count as deleted, on all servers.
         self.sync()?;
-        self.inner().index.store(&self.home.join("index"))
+        self.store_layout()?;
+        self.inner().index.store(&self.home.join("index"))?;
+        if self.inner().interrupted.is_empty() {
+            self.arrivals().clear()?;
+        }
+        Ok(())
+    }
+
+    /// Comes before these changes of a peer are taken, so that they are recognized after a crash.
+    pub(super) fn announce<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a FilePath, &'a Entry)>,
+    ) -> io::Result<()> {
+        if self.arrivals().is_full() {
+            self.store()?;
+        }
+        let now = clock::unix_ms();
+        let changes_disk = |(path, entry): &(&FilePath, &Entry)| {
+            let own = self.known(path).map(|known| known.entry);
+            entry.is_plausible(now)
+                && matches!(entry.merge(own.as_ref(), now), Merge::Take(_) | Merge::TakeBeside(_))
+        };
+        self.arrivals().log(changes.filter(changes_disk))
+    }
+
+    /// Deletes old files of the trash if its disk is getting full.
+    pub(super) fn give_way(&self) {
+        self.trash().give_way();
+    }
+
+    /// The next scan looks at everything.
+    pub(super) fn doubt_watcher(&self) {
+        self.inner_mut().all_scanned_at = None;
     }
 
     /// Afterwards, all that was taken is on the disk.
@@ -203,6 +258,7 @@ impl Replica {
                 let is_news = self.is_holder.load(Ordering::Relaxed) && *unless != Some(inner.empty.edition);
                 if is_news { Answer::EmptyDirectories(inner.empty.clone()) } else { Answer::Same }
             }
+            Question::Layout(cursor) => self.answer_about_layout(&inner, *cursor),
             Question::ReadMany(files) => {
                 drop(inner);
                 let mut left_bytes = CHUNK_BYTES;
@@ -232,6 +288,8 @@ impl Replica {
             | Question::Pages { .. }
             | Question::Listing(_)
             | Question::ListingFrom(_)
+            | Question::Pieces { .. }
+            | Question::Ranges(_)
             | Question::BlocksAt(_) => Answer::Unready,
         }
     }
@@ -240,6 +298,7 @@ impl Replica {
     pub(super) fn lacks(&self, path: &FilePath, entry: &Entry) -> Option<Content> {
         let (now, own) = (clock::unix_ms(), self.known(path).map(|known| known.entry));
         match entry.merge(own.as_ref(), now) {
+            Merge::Take(next) if is_touch(own.as_ref(), &next) => None,
             Merge::Take(next) | Merge::TakeBeside(next) => {
                 self.arriving(&next).filter(|_| entry.is_plausible(now))
             }
@@ -281,6 +340,9 @@ impl Replica {
             (Merge::Note(next), known) => {
                 self.inner_mut().index.put(path, next.clone(), known.and_then(|known| known.stamp));
             }
+            (Merge::Take(next), Some(known)) if is_touch(Some(&known.entry), next) => {
+                self.touch(&tree, path, next)?;
+            }
             (Merge::Take(next) | Merge::TakeBeside(next), _) => {
                 return self.replace(&tree, &Change { from, path, entry, merge: &merge, next }, batch, read);
             }
@@ -296,6 +358,18 @@ impl Replica {
         }
         let own = self.known(path).map(|known| known.entry);
         Ok(entry.merge(own.as_ref(), clock::unix_ms()))
+    }
+
+    /// Gives a file the time of a peer's. Nothing travels, and nothing goes to the trash.
+    fn touch(&self, tree: &Tree, path: &FilePath, next: &Entry) -> io::Result<()> {
+        if let Some(content) = next.content {
+            tree.set_time_of_file(path, content.modified_unix_ms)?;
+        }
+        // Without a stamp, the next scan reads the file: the application may have written to it just now.
+        let inner = &mut *self.inner_mut();
+        inner.installed.remove(path);
+        inner.index.put(path, next.clone(), None);
+        Ok(())
     }
 
     /// Replaces or deletes a file. The old one is in the trash before it is touched.
@@ -333,6 +407,7 @@ impl Replica {
             (Merge::TakeBeside(_), Some(loser)) => path.for_conflict(loser.hash),
             _ => None,
         };
+        self.inner_mut().layout.prepare_for(path);
         if conflict_path.is_some() || new_file.is_none() {
             tree.remove(path, conflict_path.as_ref())?;
         }
@@ -360,6 +435,7 @@ impl Replica {
             return Ok(false);
         };
         let admitted = self.receiver.admit(from, &self.path, path, [None, next.content])?;
+        self.inner_mut().layout.prepare_for(path);
         let Ok(stamp) = self.tree()?.install_new(staged, path) else { return Ok(false) };
         let inner = &mut *self.inner_mut();
         (inner.is_unsynced, inner.files) = (true, inner.files + 1);
@@ -374,6 +450,8 @@ impl Replica {
         let tree = self.tree()?;
         let lost = self.inner().lost.clone();
         self.receiver.begin_filling()?;
+        self.inner_mut().layout.reject_removals();
+        self.arrange().map_err(|(_, error)| error)?;
         for path in self.inner().empty.paths.clone() {
             for above in directories_above(path.as_bytes()).filter_map(|above| above.to_vec().try_into().ok())
             {
@@ -463,6 +541,10 @@ impl Replica {
         self.watcher.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn arrivals(&self) -> MutexGuard<'_, Arrivals> {
+        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn inner(&self) -> RwLockReadGuard<'_, Inner> {
         self.inner.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -470,6 +552,12 @@ impl Replica {
     fn inner_mut(&self) -> RwLockWriteGuard<'_, Inner> {
         self.inner.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether `next` differs from the own entry only in the file's time.
+fn is_touch(own: Option<&Entry>, next: &Entry) -> bool {
+    let identity = |entry: &Entry| entry.content.map(Content::identity);
+    next.content.is_some() && own.and_then(identity) == identity(next)
 }
 
 /// `None` if the peer's file has another content by now.

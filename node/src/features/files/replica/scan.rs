@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use ring::digest::{Context, SHA256};
 use stead_proto::features::files::brake::{Losses, is_lasting};
-use stead_proto::features::files::{Content, Entry, FilePath, directories_above};
+use stead_proto::features::files::{Content, Entry, FilePath, Merge, directories_above};
 use stead_proto::limits::FILES_MAX;
 
 use super::{Inner, Replica, read_chunk};
@@ -16,6 +16,7 @@ use crate::base::disk::{Stamp, explain};
 use crate::features::files::SQLITE_MAGIC;
 use crate::features::files::empty_directories::take_surplus;
 use crate::features::files::index::Index;
+use crate::features::files::layout::Removals;
 use crate::features::files::messages::CHUNK_BYTES;
 use crate::features::files::omissions::Omission;
 use crate::features::files::tree::{Tree, Unusable, Walk, length, modified_unix_ms};
@@ -49,6 +50,8 @@ pub(in crate::features::files) struct Scan {
     pub(in crate::features::files) is_held: bool,
     /// A link in the place of a directory, if that is why a change is held.
     pub(in crate::features::files) link: Option<FilePath>,
+    /// Whether it has put off all deletions, because their number still grows.
+    waits: bool,
 }
 
 /// What is at a path.
@@ -69,7 +72,17 @@ impl Replica {
             *watcher = Watcher::default();
         }
         let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
-        self.inner_mut().scanned = Some((tree.into(), begun));
+        let inner = &mut *self.inner_mut();
+        // The peers do not hear of a deletion before a second scan has found it.
+        let complete_at = if scan.waits {
+            inner.scanned.as_ref().map(|(_, at)| *at)
+        } else if inner.lost.is_empty() || scan.is_held {
+            None
+        } else {
+            inner.last_scan_at
+        };
+        inner.scanned = Some((tree.into(), complete_at.unwrap_or(begun)));
+        inner.last_scan_at = Some(begun);
         Ok(scan)
     }
 
@@ -100,14 +113,22 @@ impl Replica {
             Some((paths, walk)) => (Some(paths), walk),
             None => (None, self.walk_all(tree, watcher)?),
         };
+        self.recognize_arrivals(tree);
         self.doubt_modes(&walk.of_other_users);
         let (doubtful, mut lost) = self.doubtful(paths.as_ref(), &walk.files, braking);
         let cost = paths.is_none().then(|| begun.elapsed());
         self.note_other_entries(tree, paths.as_ref(), &walk);
-        let mut failure = walk.failure.or(self.examine(tree, doubtful, &mut lost));
+        let mut failure = walk.failure.clone().or(self.examine(tree, doubtful, &mut lost));
         let link = if braking == Braking::Off { None } else { self.link_above(&lost) };
         let losses =
             if link.is_some() { Losses::Hold } else { self.judge(&lost, braking, tree.marked_unix_ms()) };
+        let removals = match (braking, losses) {
+            (Braking::Off, _) => Removals::All,
+            (Braking::On | Braking::Holding, Losses::PassOn) => Removals::Confirmed,
+            (Braking::On | Braking::Holding, Losses::Wait | Losses::Hold) => Removals::Wait,
+        };
+        let of_layout = self.scan_layout(tree, paths.as_ref(), &walk, watcher.take_retimed(), removals);
+        failure = failure.or(of_layout);
         let is_changed = paths.is_some_and(|paths| !paths.is_empty());
         if losses == Losses::PassOn {
             let is_confirmed =
@@ -123,10 +144,36 @@ impl Replica {
             inner.files = inner.index.contents().count();
         }
         inner.lost = lost;
-        if is_changed || cost.is_some() {
+        if inner.layout.has_begun {
+            inner.empty.paths.clear();
+        } else if is_changed || cost.is_some() {
             list_empty_directories(inner);
         }
-        Ok(Scan { failure, cost, is_held: losses == Losses::Hold, link })
+        Ok(Scan { failure, cost, is_held: losses == Losses::Hold, link, waits: losses == Losses::Wait })
+    }
+
+    /// After a crash, the index lacks the peers' changes that were taken last.
+    fn recognize_arrivals(&self, tree: &Tree) {
+        let interrupted = std::mem::take(&mut self.inner_mut().interrupted);
+        for (path, entries) in interrupted {
+            self.inner_mut().layout.prepare_for(&path);
+            let found = match self.look(tree, &path) {
+                Ok(Found::File(content, _)) => Some(content),
+                Ok(Found::Nothing) => None,
+                Ok(Found::Database) | Err(_) => continue,
+            };
+            for entry in
+                entries.iter().filter(|entry| self.arriving(entry) == found || entry.content == found)
+            {
+                let own = self.known(&path).map(|known| known.entry);
+                match entry.merge(own.as_ref(), clock::unix_ms()) {
+                    Merge::Note(next) | Merge::Take(next) | Merge::TakeBeside(next) => {
+                        self.inner_mut().index.put(&path, next, None);
+                    }
+                    Merge::Ignore | Merge::Repeat => {}
+                }
+            }
+        }
     }
 
     /// The mode to send also depends on the directory, so it can change while the file's stamp stays.
@@ -165,14 +212,43 @@ impl Replica {
         let is_recent = self.inner().all_scanned_at.is_some_and(|at| at.elapsed() < SCAN_ALL_EVERY);
         let mut paths = watcher.take_changed().filter(|_| is_same && is_recent)?;
         paths.extend(self.inner().lost.keys().cloned());
-        let walk = tree.walk(Some(&paths), watcher);
+        let mut walk = tree.walk(Some(&paths), watcher);
+        let other_names = self.other_names(&paths, &walk);
+        if !other_names.is_empty() {
+            paths.extend(other_names);
+            walk = tree.walk(Some(&paths), watcher);
+        }
         let added = self.unknown(&walk.files);
         let inner = self.inner();
         (inner.files + added <= FILES_MAX && inner.skipped.len() < FILES_MAX).then_some((paths, walk))
     }
 
+    /// An event names only the hard link by which a file was changed. This returns the files that may be the same one.
+    fn other_names(&self, changed: &Paths, walk: &Walk) -> Paths {
+        if changed.is_empty() {
+            return Paths::new();
+        }
+        let files = &self.inner().index.files;
+        // The name that was used may be gone by now.
+        let earlier =
+            changed.iter().flat_map(|top| at_or_below(files, top)).filter_map(|(_, known)| known.stamp);
+        let inodes = BTreeSet::from_iter(earlier.map(Stamp::inode).chain(walk.linked_inodes.iter().copied()));
+        let mut names = Paths::new();
+        for (path, known) in files {
+            let may_be_same = known.stamp.is_none_or(|stamp| inodes.contains(&stamp.inode()));
+            if known.entry.content.is_some()
+                && may_be_same
+                && !changed.contains(path)
+                && !is_below(changed, path.as_bytes())
+            {
+                names.insert(path.clone());
+            }
+        }
+        names
+    }
+
     fn walk_all(&self, tree: &Tree, watcher: &mut Watcher) -> Result<Walk, Unusable> {
-        *watcher = Watcher::new();
+        *watcher = Watcher::with_times_apart();
         let walk = tree.walk(None, watcher);
         if walk.files.len() > FILES_MAX {
             return Err(Unusable::TooManyFiles);
@@ -326,15 +402,25 @@ impl Replica {
             installed.remove(path);
         }
         let before = index.files.get(path).map(|known| &known.entry);
-        // The bits that a file has lost on its arrival are no change.
-        let sent = before.and_then(|entry| entry.content).filter(|sent| {
-            content
-                .is_some_and(|now| now.hash == sent.hash && now.mode == self.receiver.rules.mode(sent.mode))
-        });
-        match Entry::changed(before, sent.or(content), self.me, unix_ms) {
+        let content = match (content, before.and_then(|entry| entry.content)) {
+            (Some(now), Some(sent)) if now.hash == sent.hash => Some(self.as_sent(now, sent)),
+            _ => content,
+        };
+        match Entry::changed(before, content, self.me, unix_ms) {
             Some(entry) => index.put(path, entry, stamp),
             None => index.files.get_mut(path).into_iter().for_each(|known| known.stamp = stamp),
         }
+    }
+
+    /// What a file has lost on its arrival is no change: bits of its mode, and on some file systems the fraction of a second.
+    fn as_sent(&self, mut now: Content, sent: Content) -> Content {
+        if now.mode == self.receiver.rules.mode(sent.mode) {
+            now.mode = sent.mode;
+        }
+        if now.modified_unix_ms == sent.modified_unix_ms / 1_000 * 1_000 {
+            now.modified_unix_ms = sent.modified_unix_ms;
+        }
+        now
     }
 
     fn look(&self, tree: &Tree, path: &FilePath) -> io::Result<Found> {

@@ -1,6 +1,8 @@
 //! Servers with real directories, which call each other directly.
 
 mod fidelity;
+mod one_writer;
+mod oracle;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
