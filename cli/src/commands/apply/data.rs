@@ -67,7 +67,7 @@ pub(super) fn notes(state: &State, file: &SiteFile) -> Vec<String> {
             ),
             FilesKind::Redis { endpoint, .. } => format!(
                 "What Redis saves in {path} is taken from {}, which should hold {endpoint} now. Other data there is set aside. \
-                 If the holder is lost, so is what Redis has not saved.",
+                 If the holder is lost, so are the last seconds of its changes.",
                 spec.on.first()?
             ),
             FilesKind::Sqlite { endpoint } => format!(

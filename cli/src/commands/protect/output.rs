@@ -132,8 +132,9 @@ impl Shown {
             let how = match *fate {
                 Coverage::Database => "follows with every commit; backed up",
                 Coverage::Directory if *mirror => "a mirror follows within seconds; backed up",
-                Coverage::Sqlite | Coverage::Directory => "follows within seconds; backed up",
-                Coverage::Redis => "follows as it is saved; backed up",
+                Coverage::Sqlite | Coverage::Redis | Coverage::Directory => {
+                    "follows within seconds; backed up"
+                }
                 Coverage::Release if *follows => "follows after each deployment",
                 Coverage::Release => "copied by `stead sync`",
                 Coverage::Cache => "a cache; not copied",

@@ -73,7 +73,7 @@ pub(super) fn fate(plan: &mut Plan, survey: &Survey, name: &str, path: &str, job
         None => return uncovered(name, "it has saved nothing yet. Run `redis-cli save`"),
     };
     plan.notes.push(format!(
-        "If a server is lost, so is what {name} has not saved: up to an hour, or some seconds with `appendonly yes`."
+        "If a server is lost, so are the last seconds of {name}. Unless its log is on, stead has it save whenever a key has changed."
     ));
     fate
 }

@@ -22,7 +22,8 @@ pub struct Files {
     pub omitted: Vec<Omitted>,
     /// Changes of the other nodes that it has yet to copy.
     pub waiting: u32,
-    /// It has all changes of the other nodes but those of this last time. `null` until it has caught up with all.
+    /// It has all changes of the other nodes but those of this last time at most, which includes what Redis has not saved.
+    /// `null` until it has caught up with all.
     pub behind_ms: Option<u32>,
     /// What is wrong and what to do about it.
     pub problem: Option<String>,

@@ -5,4 +5,5 @@ pub(crate) mod findings;
 pub(crate) mod json;
 pub(crate) mod section;
 pub(crate) mod text;
+pub(crate) mod unsaved;
 pub(crate) mod view;

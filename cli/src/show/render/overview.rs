@@ -5,8 +5,8 @@
 use super::mesh::{NO_ENDPOINTS, advice, headline, not_checked};
 use super::paint::{Paint, Tone};
 use crate::json::{
-    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesKind, FilesState, Finding, Mesh,
-    PageState, RoutingState, ServiceState, Takeover,
+    Backup, BackupState, DatabaseState, Endpoint, EndpointState, Files, FilesState, Finding, Mesh, PageState,
+    RoutingState, ServiceState, Takeover,
 };
 use crate::words::{ago, list, span};
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,9 +117,6 @@ fn loss_of_files(copies: &[&Files]) -> String {
     };
     let time = span(u64::from(behind_ms).next_multiple_of(1_000).max(1_000));
     let mut loss = format!("about the last {time}");
-    if copies.iter().any(|files| files.kind == FilesKind::Redis) {
-        loss.push_str(", and what Redis has not saved");
-    }
     if copies.iter().any(|files| files.waiting > 0) {
         loss.push_str(", and the changes that are still being copied");
     }
@@ -160,7 +157,7 @@ fn backups(all: &[Backup], now_unix_ms: u64) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::agreement::{Agreement, Answers};
-    use crate::json::{Database, Snapshot};
+    use crate::json::{Database, FilesKind, Snapshot};
     use crate::sample::{self, NOW_UNIX_MS};
     use crate::view;
 

@@ -15,8 +15,10 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::lag::{self, Lag};
 use super::messages::{Answer, Question};
 use super::peer::{Peer, Pending};
+use super::saves::Saves;
 use crate::base::clock;
 use crate::features::Context;
 use crate::log_events;
@@ -54,6 +56,7 @@ impl Orders {
 /// Of each peer. All directories share them.
 pub(super) type Windows = Arc<Mutex<BTreeMap<NodeId, Arc<Window>>>>;
 
+#[derive(Clone)]
 pub(super) struct Job {
     pub(super) context: Context,
     pub(super) name: Name,
@@ -61,6 +64,7 @@ pub(super) struct Job {
     pub(super) call: Call,
     pub(super) orders: Orders,
     pub(super) windows: Windows,
+    pub(super) saves: Arc<Saves>,
     /// The agent's runtime, which goes on while this thread waits for the disk.
     pub(super) background: Handle,
 }
@@ -151,6 +155,11 @@ impl Job {
         Duration::from_millis(self.spec.every_ms.into()) / 2
     }
 
+    /// The figure for a report. A change may always wait for one look there and for one question from here, however quick the last were.
+    pub(super) fn behind_ms(&self, lag: &Lag) -> Option<u32> {
+        Some(lag::as_ms(lag.bound(Instant::now())?).max(self.spec.every_ms))
+    }
+
     /// How long a peer may be silent, or this server behind.
     pub(super) fn patience(&self) -> Duration {
         PATIENCE + 4 * self.half()
@@ -162,6 +171,7 @@ impl Job {
 
     /// `problem` is that of the last report.
     pub(super) fn report(&self, mut seen: FilesSeen, problem: &mut Option<String>) {
+        seen.unsaved = self.saves.unsaved(Instant::now());
         seen.problem = seen.problem.as_deref().map(bounded_text);
         if let Some(news) = seen.problem.as_ref().filter(|_| seen.problem != *problem) {
             tracing::warn!(event = %log_events::FILES_PROBLEM, files = %self.name, "this server {news}");

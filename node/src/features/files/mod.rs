@@ -16,12 +16,16 @@ mod index;
 mod intake;
 mod job;
 mod journal;
+mod lag;
+mod layout;
 mod messages;
 mod mirror;
 mod omissions;
 mod peer;
+mod redis;
 mod replica;
 mod sandbox;
+mod saves;
 mod scripts;
 #[cfg(test)]
 mod tests;
@@ -205,8 +209,12 @@ fn start(
         call: call.clone(),
         orders: orders.clone(),
         windows: windows.clone(),
+        saves: Arc::default(),
         background: tokio::runtime::Handle::current(),
     };
+    if matches!(spec.kind, FilesKind::Redis { .. } | FilesKind::Mirror(_)) {
+        start_saving(job.clone())?;
+    }
     let for_peers = shared.clone();
     let run = move || {
         sys::lower_thread_priority();
@@ -218,6 +226,18 @@ fn start(
         }
     };
     Ok((for_peers, thread::Builder::new().name("stead-files".into()).spawn(run)?))
+}
+
+/// A save of Redis may take long, and must hold up neither the copying nor the reports.
+fn start_saving(job: job::Job) -> std::io::Result<()> {
+    let run = move || {
+        sys::lower_thread_priority();
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => redis::run(&job, &runtime),
+            Err(error) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
+        }
+    };
+    thread::Builder::new().name("stead-redis".into()).spawn(run).map(drop)
 }
 
 fn encode(answer: &Answer) -> Vec<u8> {

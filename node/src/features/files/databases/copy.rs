@@ -16,10 +16,12 @@ use super::contents::{Depth, examine};
 use super::database::{Beside, Database, Engine};
 use super::history::{History, Keeper};
 use super::patch::Patch;
+use super::redis_dump;
 use super::snapshot::{Hash, Look, Snapshot};
 use super::spares::{Spares, is_unread};
 use crate::base::disk::read_json;
 use crate::base::{clock, replace};
+use crate::features::files::trash::is_tight;
 use crate::features::files::tree::modified_unix_ms;
 
 const VERSIONS: &str = "versions.json";
@@ -30,6 +32,8 @@ const LOST: &str = ".lost-";
 const PAUSE_PER_CHECK: u32 = 10;
 /// Rows are counted this often at least, so that each server knows which of them stay.
 const COUNT_EVERY: Duration = Duration::from_secs(6 * 3_600);
+/// With less room beside the database, the spare snapshots are deleted.
+const SPARES_NEED_BYTES: u64 = stead_proto::limits::FREE_BYTES_MIN / 4;
 
 pub(super) struct LocalCopy {
     pub(super) database: Database,
@@ -116,6 +120,10 @@ impl LocalCopy {
                 self.live = Live::Missing;
             }
             Look::Unchanged => {}
+            Look::Copied(copy) if self.is_saved_again(&copy) => {
+                let _ = self.database.tree.unlink(&self.database.beside(Beside::Changed));
+                self.set_changed(None);
+            }
             Look::Copied(copy) => self.set_changed(Some(copy)),
         }
         Ok(())
@@ -321,6 +329,15 @@ impl LocalCopy {
         self.adopt(version, fetched, Beside::Fetched)
     }
 
+    /// Gives up earlier states if their disk is getting full. The spares go last, because the copying then lacks room and stops.
+    pub(super) fn give_way(&mut self) {
+        self.history().give_way_while(|| is_tight(&self.home));
+        let disk = self.own.as_ref().and_then(|(_, own)| rustix::fs::fstatvfs(&own.file).ok());
+        if disk.is_some_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < SPARES_NEED_BYTES) {
+            self.spares.delete_one(&self.database);
+        }
+    }
+
     /// The name of a database that was set aside.
     pub(super) fn lost(&self) -> Option<String> {
         self.database.tree.name_that_begins(&format!("{}{LOST}", self.database.name))
@@ -330,6 +347,12 @@ impl LocalCopy {
     pub(super) fn wait_for_threads(&mut self) {
         self.keeper.wait();
         self.spares.wait(&self.database);
+    }
+
+    /// Redis writes a new dump whenever it stops, also if nobody has changed a key.
+    fn is_saved_again(&self, copy: &Snapshot) -> bool {
+        matches!(self.database.engine, Engine::Redis(_))
+            && self.own.as_ref().is_some_and(|(_, own)| redis_dump::have_same_keys(&own.file, &copy.file))
     }
 
     fn examine_own(&mut self, runtime: &Runtime, depth: Depth) -> io::Result<()> {
@@ -412,7 +435,7 @@ impl LocalCopy {
         let versions =
             serde_json::to_vec(&Vec::from_iter([(snapshot.digest, &version)].into_iter().chain(old)))?;
         replace::private_file(&self.home.join(VERSIONS), versions.as_slice())?;
-        if !self.keeper.is_busy() && self.history().is_due() {
+        if !self.keeper.is_busy() && self.history().is_due() && !is_tight(&self.home) {
             self.begin_to_keep_own();
         }
         snapshot.file.sync_all()?;

@@ -16,6 +16,7 @@ use super::redis::{self, Redis};
 use super::shell::Connection;
 use super::snapshot::Look;
 use super::sqlite::Sqlite;
+use crate::features::files::redis::settings::LOG_DIRECTORY;
 use crate::features::files::tree::{Tree, Unusable};
 
 /// A backup of an outdated snapshot would pass for a current one. The application could put a link in its place.
@@ -87,7 +88,7 @@ impl Database {
     pub(super) fn identity(&self) -> Option<(u64, u64)> {
         let found = match &self.engine {
             Engine::Sqlite(sqlite) => sqlite.file().ok()??.metadata().ok()?,
-            Engine::Redis(_) => self.tree.about_own(redis::LOG_DIRECTORY)?,
+            Engine::Redis(_) => self.tree.about_own(LOG_DIRECTORY)?,
         };
         let born = found
             .created()

@@ -94,8 +94,42 @@ impl History {
         Ok(())
     }
 
+    /// Deletes the oldest states for as long as the disk is tight: the site needs the room more than its past.
+    pub(super) fn give_way_while(&self, is_tight: impl Fn() -> bool) {
+        if !is_tight() {
+            return;
+        }
+        for time in self.times() {
+            let path = self.path(time);
+            if fs::remove_file(&path).is_ok() {
+                tracing::info!(path = %path.display(), "deleted an earlier state, because the disk is nearly full");
+            }
+            if !is_tight() {
+                return;
+            }
+        }
+    }
+
     pub(super) fn path(&self, unix_ms: u64) -> PathBuf {
         let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
         self.directory.join(format!("{}.{}", time.unwrap_or_default().strftime(NAME), self.extension))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn on_a_tight_disk_the_oldest_states_go_first() {
+        let directory = tempfile::tempdir().unwrap();
+        let history = History { directory: directory.path().into(), extension: "tar" };
+        for time in [1_000, 2_000, 3_000] {
+            fs::write(history.path(time), "").unwrap();
+        }
+
+        history.give_way_while(|| history.times().len() > 1);
+
+        assert_eq!(history.times(), [3_000]);
     }
 }

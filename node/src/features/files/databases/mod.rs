@@ -8,8 +8,9 @@ mod database;
 mod history;
 mod locks;
 mod patch;
+mod pieces;
 mod redis;
-mod redis_settings;
+mod redis_dump;
 mod shell;
 mod snapshot;
 mod spares;
@@ -32,11 +33,13 @@ use stead_proto::features::files::handover::{Obstacle, Round, Sending};
 use stead_proto::features::files::sqlite::{
     Brake as Braking, Facts, Live, Origin, PAGES_SINCE, Silence, Step, Version,
 };
+use stead_proto::features::files::unsaved::UNSAVED_SINCE;
 use stead_proto::id::NodeId;
 use tokio::runtime::Runtime;
 
 use super::brake::{self, Brake};
 use super::job::{CURRENT_FOR, Job, PATIENCE, SILENCE_LASTS_AFTER, silence_text};
+use super::lag::Lag;
 use super::messages::{Answer, Question};
 use crate::base::clock;
 pub(crate) use contents::FIRST_DAMAGE;
@@ -53,11 +56,12 @@ const HASTE: u32 = 10;
 /// How often the time of a snapshot that is still the latest is renewed.
 const TOUCH_EVERY: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Peer {
     heard_at: Option<Instant>,
     /// How much older than that the peer's last state is which this server has, or has overruled.
     behind: Option<Duration>,
+    lag: Lag,
 }
 
 struct Copying<'a> {
@@ -96,6 +100,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
             Some(_) | None => LocalCopy::open(database, home.into()),
         });
         let round = opened.map_err(|why| format!("{} {why}", job.spec.directory())).and_then(|mut opened| {
+            opened.give_way();
             let seen = copying
                 .round(&mut opened)
                 .map_err(|error| format!("{path}: {}", crate::base::disk::explain(&error)))?;
@@ -115,6 +120,7 @@ pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
         let is_urgent = || {
             job.handover().is_some()
                 || offer.lock().is_hurried
+                || (Instant::now() >= earliest && job.saves.take_news())
                 || (Instant::now() >= earliest && copy.as_mut().is_some_and(|copy| copying.has_news(copy)))
         };
         job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK), is_urgent);
@@ -136,6 +142,7 @@ impl Copying<'_> {
         }
         let request = self.brake.request(self.job);
         let brake = self.judge(copy, request, is_holder)?;
+        let asked_at = Instant::now();
         let answers = self.ask_peers(copy.version(), is_hurried || self.sending.is_some());
         let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
         let silent = Vec::from_iter(
@@ -167,7 +174,9 @@ impl Copying<'_> {
             },
         };
         let (step, all_answer) = (facts.decide(), silent.is_empty());
-        let (unit, is_news) = (self.unit(), copy.has_changes_by_log() && matches!(step, Step::Publish(_)));
+        let unit = self.unit();
+        let is_cheap_to_take = unit == Unit::Pieces || (unit == Unit::Pages && copy.has_changes_by_log());
+        let is_news = is_cheap_to_take && matches!(step, Step::Publish(_));
         let fetch = |copy: &mut LocalCopy, peer: NodeId| {
             transfer::fetch(copy, unit, |question| self.job.ask(self.runtime, peer, question))
                 .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(peer))))
@@ -200,9 +209,14 @@ impl Copying<'_> {
             self.origin = Origin::Stray;
         }
         let mut offered = self.offer.lock();
-        (offered.looked_at, offered.own) = (Some(looked_at), copy.own.clone());
+        // The peers count their lag from this time, so it must not pass changes that no snapshot has.
+        let has_unpublished_changes = has_lease && copy.live == Live::Changed;
+        if !has_unpublished_changes || offered.looked_at.is_none() {
+            offered.looked_at = Some(looked_at);
+        }
+        offered.own = copy.own.clone();
         drop(offered);
-        if is_news && unit == Unit::Pages && self.sending.is_none() {
+        if is_news && self.sending.is_none() {
             self.job.hurry_peers();
         }
         let has_lost_log = match &mut copy.database.engine {
@@ -218,7 +232,11 @@ impl Copying<'_> {
         }
         for (node, (version, age)) in answers {
             if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
-                self.peers.entry(node).or_default().behind = Some(age);
+                let peer = self.peers.entry(node).or_default();
+                peer.behind = Some(age);
+                if let Some(complete_at) = asked_at.checked_sub(age) {
+                    peer.lag.advance(complete_at, Instant::now());
+                }
             }
         }
         let mut seen = self.seen(copy, &step, has_lost_log);
@@ -255,8 +273,14 @@ impl Copying<'_> {
     }
 
     fn unit(&self) -> Unit {
-        let has_pages = self.job.spec.is_sqlite() && self.job.context.states.borrow().version >= PAGES_SINCE;
-        if has_pages { Unit::Pages } else { Unit::Blocks }
+        let version = self.job.context.states.borrow().version;
+        if self.job.spec.is_sqlite() && version >= PAGES_SINCE {
+            Unit::Pages
+        } else if !self.job.spec.is_sqlite() && version >= UNSAVED_SINCE {
+            Unit::Pieces
+        } else {
+            Unit::Blocks
+        }
     }
 
     /// In a handover: has the successor fetch the snapshot, and tells the core once it has the last one.
@@ -386,9 +410,7 @@ impl Copying<'_> {
         } else {
             None
         };
-        let behind = |(node, peer): (&NodeId, &Peer)| {
-            Some((*node, peer.behind?.as_millis().try_into().unwrap_or(u32::MAX)))
-        };
+        let behind = |(node, peer): (&NodeId, &Peer)| Some((*node, self.job.behind_ms(&peer.lag)?));
         FilesSeen {
             files: copy.own.is_some().into(),
             bytes: copy.own.as_ref().map_or(0, |(_, own)| own.bytes),

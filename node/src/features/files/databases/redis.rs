@@ -15,17 +15,15 @@ use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use tokio::runtime::Runtime;
 
-use super::redis_settings::{PROGRAMS, loads_log, saves_at_stop};
 use super::snapshot::{Look, Snapshot, checked};
 use crate::base::clock;
 use crate::base::disk::{Stamp, ensure_room};
+use crate::features::files::redis::settings::{LOG_DIRECTORY, PROGRAMS, loads_log, saves_at_stop};
 use crate::features::files::tree::{Tree, modified_unix_ms};
 use crate::features::files::watcher::Watcher;
 use crate::features::jobs::{self, CommandLine};
 
 pub(super) const NAME: &str = "redis";
-/// From Redis 7 on, the log is several files in this directory. A manifest names them.
-pub(super) const LOG_DIRECTORY: &str = "appendonlydir";
 /// Redis writes a file under such a name, and then renames it.
 const UNFINISHED: &str = "temp-";
 const FILES_MAX: usize = 64;
@@ -283,6 +281,7 @@ impl Part {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::features::files::databases::redis_dump::have_same_keys;
     use std::io::{BufRead as _, BufReader};
     use std::os::unix::net::UnixStream;
     use std::path::Path;
@@ -321,6 +320,31 @@ mod tests {
             counts
         });
         assert!(counts.iter().all(|(before, copied)| copied >= before) && counts[11].0 > 0, "{counts:?}");
+    }
+
+    #[needs("redis-server")]
+    #[test]
+    fn a_dump_without_a_changed_key_is_no_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut server = Server::start(directory.path());
+        server.ask("CONFIG SET appendonly no");
+        fs::remove_dir_all(directory.path().join(LOG_DIRECTORY)).unwrap();
+        let mut snapshot_after = |command| {
+            server.ask(command);
+            server.ask("SAVE");
+            let Look::Copied(snapshot) = redis(directory.path()).look(ARCHIVE).unwrap() else {
+                panic!("no dump")
+            };
+            snapshot
+        };
+        let first = snapshot_after("SET n 12");
+        // The dump names the memory in use, which this changes.
+        let again = snapshot_after("EVAL \"return 1\" 0");
+        let changed = snapshot_after("SET n 21");
+
+        assert_ne!(first.digest, again.digest);
+        assert!(have_same_keys(&first.file, &again.file));
+        assert!(!have_same_keys(&first.file, &changed.file));
     }
 
     #[test]

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use stead_proto::limits::SQLITE_BYTES_MAX;
 
 use super::patch::{HEADER_BYTES, PAGE_COUNT_AT, Patch, field, page_bytes};
+use super::pieces;
 use crate::base::disk::ensure_room;
+use crate::features::files::messages::Piece;
 use crate::features::files::tree::length;
 
 /// The hashes of the largest database fit into one frame.
@@ -34,6 +36,7 @@ pub(super) struct Snapshot {
     pub(super) digest: Hash,
     /// The snapshots before it, the latest first.
     steps: Vec<Arc<Step>>,
+    pieces: OnceLock<Vec<Piece>>,
 }
 
 /// An earlier snapshot, and the pages that its successor has changed.
@@ -55,8 +58,14 @@ pub(super) enum Look {
 impl Snapshot {
     pub(super) fn of(file: File) -> io::Result<Self> {
         let bytes = checked(file.metadata()?.len())?;
-        let mut snapshot =
-            Self { file, bytes, hashes: Vec::new(), digest: Hash::default(), steps: Vec::new() };
+        let mut snapshot = Self {
+            file,
+            bytes,
+            hashes: Vec::new(),
+            digest: Hash::default(),
+            steps: Vec::new(),
+            pieces: OnceLock::new(),
+        };
         snapshot.hash_again(0..bytes.div_ceil(BLOCK_BYTES))?;
         Ok(snapshot)
     }
@@ -171,6 +180,11 @@ impl Snapshot {
         Some(all.copied().filter(|number| *number < pages).collect())
     }
 
+    /// Empty if the file cannot be read.
+    pub(super) fn pieces(&self) -> &[Piece] {
+        self.pieces.get_or_init(|| pieces::cut(&self.file, self.bytes).unwrap_or_default())
+    }
+
     /// Empty if there is no such page.
     pub(super) fn page(&self, number: u32) -> Vec<u8> {
         let bytes = self.page_bytes().unwrap_or_default();
@@ -230,6 +244,7 @@ impl Snapshot {
                 None => self.hashes.push(new),
             }
         }
+        self.pieces.take();
         (self.digest, self.steps) = (sha256(self.hashes.as_flattened()), Vec::new());
         Ok(())
     }

@@ -13,6 +13,7 @@ use stead_proto::id::NodeId;
 
 use super::copy::LocalCopy;
 use super::patch::{PAGE_BYTES_MIN, Patch};
+use super::pieces::{self, PIECES_PER_ANSWER_MAX};
 use super::snapshot::{Hash, Snapshot};
 use crate::base::disk::ensure_room;
 use crate::features::files::messages::{Answer, CHUNK_BYTES, Question};
@@ -40,6 +41,7 @@ pub(super) struct Offered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Pages,
+    Pieces,
     Blocks,
 }
 
@@ -74,12 +76,29 @@ impl Offer {
                 }
                 answer
             }
-            (Question::Snapshot | Question::Blocks { .. } | Question::Pages { .. }, None)
+            (Question::Pieces { first }, Some((_, own))) => {
+                drop(offered);
+                let later = own.pieces().iter().skip((*first).try_into().unwrap_or(usize::MAX));
+                Answer::Pieces(later.take(PIECES_PER_ANSWER_MAX).copied().collect())
+            }
+            (Question::Ranges(ranges), Some((_, own))) => {
+                drop(offered);
+                pieces::read(&own.file, ranges).map_or(Answer::Unready, Answer::Data)
+            }
+            (
+                Question::Snapshot
+                | Question::Blocks { .. }
+                | Question::Pages { .. }
+                | Question::Pieces { .. }
+                | Question::Ranges(_),
+                None,
+            )
             | (
                 Question::Changes(_)
                 | Question::Read { .. }
                 | Question::ReadMany(_)
                 | Question::HasTaken(_)
+                | Question::Layout(_)
                 | Question::Listing(_)
                 | Question::ListingFrom(_)
                 | Question::BlocksAt(_)
@@ -120,14 +139,22 @@ pub(super) fn fetch(
     let Some(Answer::Snapshot { version, bytes, hashes }) = ask(Question::Snapshot) else {
         return Err(lost());
     };
+    let (version, mut spare) = (checked(version)?, copy.spare()?);
+    // Replacing the application's database takes as much room again.
+    ensure_room(&spare.file, super::snapshot::checked(bytes)?.saturating_mul(2).saturating_sub(spare.bytes))?;
+    if let Some(own) = own.filter(|_| unit == Unit::Pieces) {
+        let ask_in_time = |question| ask(question).filter(|_| begun.elapsed() < FETCH_GRACE);
+        if let Err(error) = pieces::assemble(&spare.file, bytes, (&own.file, own.pieces()), ask_in_time) {
+            tracing::debug!(%error, "the rest of a snapshot is fetched as blocks");
+        }
+        spare = Snapshot::of(spare.file)?;
+    }
+    let begun = Instant::now();
     let read = |first, count| {
         let is_in_time = begun.elapsed() < FETCH_GRACE + Duration::from_secs(first);
         let answer = ask(Question::Blocks { first, count }).filter(|_| is_in_time);
         if let Some(Answer::Data(data)) = answer { Ok(data) } else { Err(lost()) }
     };
-    let (version, spare) = (checked(version)?, copy.spare()?);
-    // Replacing the application's database takes as much room again.
-    ensure_room(&spare.file, super::snapshot::checked(bytes)?.saturating_mul(2).saturating_sub(spare.bytes))?;
     Ok((version, spare.fetch(bytes, &hashes, own, read)?))
 }
 

@@ -10,12 +10,14 @@ use crate::features::jobs::CommandLine;
 
 /// What may stand before the settings in a command, and adds none of its own.
 const LAUNCHERS: [&str; 7] = ["docker-entrypoint.sh", "tini", "--", "sh", "bash", "-c", "exec"];
-pub(super) const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
+pub(in crate::features::files) const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
+/// From Redis 7 on, the log is several files in this directory. A manifest names them.
+pub(in crate::features::files) const LOG_DIRECTORY: &str = "appendonlydir";
 const FILES_MAX: usize = 16;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Redis goes by `appendonly` alone, and ignores the other file.
-pub(super) fn loads_log(command: &CommandLine) -> Option<bool> {
+pub(in crate::features::files) fn loads_log(command: &CommandLine) -> Option<bool> {
     match setting(command, "appendonly", "no")?.as_str() {
         "yes" => Some(true),
         "no" => Some(false),
@@ -23,7 +25,7 @@ pub(super) fn loads_log(command: &CommandLine) -> Option<bool> {
     }
 }
 
-pub(super) fn saves_at_stop(command: &CommandLine) -> Option<bool> {
+pub(in crate::features::files) fn saves_at_stop(command: &CommandLine) -> Option<bool> {
     match setting(command, "shutdown-on-sigterm", "default")?.as_str() {
         "default" => Some(!setting(command, "save", "3600 1")?.is_empty()),
         _ => None,
