@@ -40,6 +40,8 @@ pub(crate) mod placement;
 pub(crate) mod rebuild;
 #[cfg(target_os = "linux")]
 pub mod release;
+#[cfg(target_os = "linux")]
+pub mod restrictions;
 pub(crate) mod secret_files;
 #[cfg(target_os = "linux")]
 pub mod status_page;

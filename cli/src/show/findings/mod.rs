@@ -21,7 +21,7 @@ pub(crate) use setup::protect_is_running;
 use crate::agreement::Agreement;
 use crate::features::{
     absence, access, backup, certificates, database, fence, files, firewall, forwarding, jobs, notify, pages,
-    placement, rebuild, release,
+    placement, rebuild, release, restrictions,
 };
 use crate::json::{Finding, Mesh};
 
@@ -51,6 +51,7 @@ const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 25] = [
     placement::findings::findings,
     rebuild::findings::findings,
     release::findings::findings,
+    restrictions::findings::findings,
 ];
 
 /// The most urgent first. Of `mesh`, only the tables are read.

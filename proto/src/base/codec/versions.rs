@@ -386,6 +386,9 @@ pub const ADDED: &[Added] = &[
     Added { version: VERSION, to: "Report", name: "next" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Command::Plan", name: "next" },
+    Added { version: 22, to: "Request", name: "Restrictions" },
+    Added { version: 22, to: "Answer", name: "Restrictions" },
+    Added { version: 22, to: "Inspection", name: "gaps" },
 ];
 
 /// Whether an added field has its default value and can be omitted.
