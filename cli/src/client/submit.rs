@@ -257,6 +257,7 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::Snapshots(_)
             | Answer::Undo(_)
             | Answer::TokenUsed(_)
+            | Answer::Restrictions(_)
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
@@ -360,6 +361,7 @@ mod tests {
                 | Request::Snapshots(_)
                 | Request::Undo(..)
                 | Request::UseToken(..)
+                | Request::Restrictions
                 | Request::Survey(_)
                 | Request::Inspect
                 | Request::Forecast

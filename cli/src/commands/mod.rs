@@ -127,6 +127,8 @@ enum Command {
     InstallRelease(release::install::InstallReleaseArgs),
     Rehearse(release::rehearsals::RehearseArgs),
     #[cfg(target_os = "linux")]
+    RestrictServer(crate::features::restrictions::command::RestrictServerArgs),
+    #[cfg(target_os = "linux")]
     RunRehearsal(release::run_rehearsal::RunRehearsalArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
@@ -218,6 +220,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Rehearse(_) => {
             on_runtime(session()?, async |s| s.output.finish(&release::rehearsals::run(s).await?))
         }
+        #[cfg(target_os = "linux")]
+        Command::RestrictServer(args) => crate::features::restrictions::command::run(args),
         #[cfg(target_os = "linux")]
         Command::RunRehearsal(args) => release::run_rehearsal::run(args),
         #[cfg(target_os = "linux")]

@@ -27,4 +27,5 @@ pub(crate) mod pages;
 pub(crate) mod placement;
 pub(crate) mod rebuild;
 pub(crate) mod release;
+pub(crate) mod restrictions;
 pub(crate) mod status_page;

@@ -8,7 +8,8 @@ use super::script::{NO_WORDS, Script};
 use super::ssh::{Host, RemoteError};
 
 const SCRIPT: &str = include_str!("accounts.sh");
-const DEADLINE: Duration = Duration::from_secs(60);
+/// A shell may have to be installed.
+const DEADLINE: Duration = Duration::from_secs(300);
 
 /// Whether the accounts come with their keys, passwords and groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +29,12 @@ impl Logins {
 
 /// Each account keeps its number if that is free.
 pub async fn copy(from: &Host, to: &Host, users: &[&str], logins: Logins) -> Result<(), RemoteError> {
-    let accounts = from.run("read the accounts", printing(users, logins).text(), &[], DEADLINE).await?;
-    add(to, &accounts, logins).await
+    add(to, &read(from, users, logins).await?, logins).await
+}
+
+/// The lines that accounts.sh describes.
+pub async fn read(host: &Host, users: &[&str], logins: Logins) -> Result<String, RemoteError> {
+    host.run("read the accounts", printing(users, logins).text(), &[], DEADLINE).await
 }
 
 /// With their homes and groups, and the further groups of all accounts. `from` must be trusted.
@@ -58,7 +63,8 @@ pub(super) async fn without_secrets(host: &Host, users: &[&str]) -> Result<Strin
     host.run("read the accounts", printing.text(), &[], DEADLINE).await
 }
 
-pub(super) async fn add_people(to: &Host, accounts: &str) -> Result<(), RemoteError> {
+/// With whatever logins `accounts` has.
+pub async fn add_people(to: &Host, accounts: &str) -> Result<(), RemoteError> {
     add(to, accounts, Logins::With).await
 }
 
@@ -119,6 +125,37 @@ mod tests {
         ] {
             assert_eq!(said(COPY, &printing(&["ann"], sent), &adding(wanted)), expected);
         }
+    }
+
+    #[needs(root)]
+    #[test]
+    fn an_account_keeps_its_expiry_and_a_shell_that_is_not_installed_yet() {
+        let copy = r#"
+            useradd --create-home --expiredate 2020-01-01 --shell /usr/bin/no-such-shell --password '$6$hash' ann 2> /dev/null
+            chage --lastday 100 --maxdays 30 --inactive 5 ann
+            accounts=$(sh -c "$1")
+            boot
+            printf '%s\n' "$accounts" | sh -c "$2"
+            echo $(getent passwd ann | cut -d : -f 7; getent shadow ann | cut -d : -f 5,7,8)"#;
+        for (logins, ages) in [(Logins::With, "30:5:18262"), (Logins::Without, "99999::18262")] {
+            let expected = format!("/usr/bin/no-such-shell {ages}\n");
+            assert_eq!(said(copy, &printing(&["ann"], logins), &adding(logins)), expected);
+        }
+    }
+
+    #[needs(root, "sshd")]
+    #[test]
+    fn an_account_gets_the_keys_that_sshd_reads_and_not_those_that_it_ignores() {
+        let copy = r#"
+            useradd --create-home ann
+            mkdir -p ~ann/.ssh /etc/ssh/keys /run/sshd; ssh-keygen -q -N '' -t ed25519 -f /etc/ssh/ssh_host_ed25519_key
+            echo 'AuthorizedKeysFile /etc/ssh/keys/%u' > /etc/ssh/sshd_config
+            echo ignored > ~ann/.ssh/authorized_keys; echo in-use > /etc/ssh/keys/ann
+            accounts=$(sh -c "$1")
+            boot
+            printf '%s\n' "$accounts" | sh -c "$2"
+            cat ~ann/.ssh/authorized_keys"#;
+        assert_eq!(said(copy, &printing(&["ann"], Logins::With), &adding(Logins::With)), "in-use\n");
     }
 
     #[needs(root)]

@@ -1,22 +1,40 @@
 # Copies the accounts of people and of services from one server to another. The caller runs one of these functions.
 
 # Usage: print_accounts with-logins|with-groups|without-logins USER…
-# Prints an `account` line for each, and a `key` line for each line of his authorized_keys. The fields have colons between them.
+# Prints an `account` line for each, and a `key` line for each line of his files of keys. The fields have colons between them:
+#   account:USER:UID:GROUP:HOME:MODE:SHELL:GROUPS:PASSWORD:AGES:GID
+#   key:USER:LINE
+# AGES are the fields 3 to 8 of shadow(5), with commas between them.
 print_accounts() {
     logins=$1
     shift
     for user; do
-        IFS=: read -r _ _ uid _ _ home shell <<END
+        IFS=: read -r _ _ uid gid _ home shell <<END
 $(getent passwd -- "$user")
 END
         groups='' password='!'
         [ "$logins" = without-logins ] || groups=$(id --name --groups -- "$user")
         [ "$logins" != with-logins ] || password=$(getent shadow -- "$user" | cut -d : -f 2)
-        echo "account:$user:$uid:$(id --name --group -- "$user"):$home:$(stat -c %a -- "$home" 2> /dev/null):$shell:$groups:$password"
+        ages=$(getent shadow -- "$user" | cut -d : -f 3-8 | tr : ,)
+        echo "account:$user:$uid:$(id --name --group -- "$user"):$home:$(stat -c %a -- "$home" 2> /dev/null):$shell:$groups:$password:$ages:$gid"
         if [ "$logins" = with-logins ]; then
-            as_user "$user" cat "$home/.ssh/authorized_keys" 2> /dev/null | awk -v user="$user" '{ print "key:" user ":" $0 }'
+            key_files "$user" "$uid" "$home" | while read -r file; do
+                as_user "$user" cat -- "$file" 2> /dev/null | awk -v user="$user" '{ print "key:" user ":" $0 }'
+            done
         fi
     done
+}
+
+# Usage: key_files USER UID HOME. Prints those that sshd reads. Another may hold keys that were given up long ago.
+key_files() {
+    { /usr/sbin/sshd -T -C "user=$1,host=192.0.2.1,addr=192.0.2.1,laddr=0.0.0.0,lport=22" 2> /dev/null ||
+        echo 'authorizedkeysfile .ssh/authorized_keys'; } | awk -v user="$1" -v uid="$2" -v home="$3" '
+        $1 == "authorizedkeysfile" {
+            for (i = 2; i <= NF; i++) {
+                gsub(/%h/, home, $i); gsub(/%u/, user, $i); gsub(/%U/, uid, $i)
+                if ($i != "none") print ($i ~ /^\// ? $i : home "/" $i)
+            }
+        }'
 }
 
 # Usage: add_accounts with-logins|without-logins. Reads what `print_accounts` has printed.
@@ -26,19 +44,18 @@ add_accounts() {
     logins=$1
     all=$(cat)
     if [ "$logins" != with-logins ]; then
-        all=$(printf '%s\n' "$all" | awk -F : -v OFS=: '$1 == "account" { print $1, $2, $3, $2, $5, $6, $7, "", "!" }')
+        all=$(printf '%s\n' "$all" | awk -F : -v OFS=: '$1 == "account" { print $1, $2, $3, $2, $5, $6, $7, "", "!", $10 }')
     fi
-    printf '%s\n' "$all" | while IFS=: read -r kind user uid group home mode shell groups password; do
+    printf '%s\n' "$all" | while IFS=: read -r kind user uid group home mode shell groups password ages _; do
         [ "$kind" = account ] || continue
         if ! getent passwd -- "$user" > /dev/null; then
             # A user with the name of a group such as `sudo` would get its rights.
             if [ "$logins" != with-logins ] && getent group -- "$group" > /dev/null; then group=nogroup; fi
             getent group -- "$group" > /dev/null || groupadd -- "$group"
             if getent passwd -- "$uid" > /dev/null; then uid=; fi
-            # A package may bring his shell later.
-            [ -x "$shell" ] || shell=/bin/bash
+            shell=$(usable_shell "$shell")
             useradd --create-home --home-dir "$home" --key "HOME_MODE=0${mode:-700}" --shell "$shell" --gid "$group" ${uid:+--uid "$uid"} -- "$user"
-            printf '%s:%s\n' "$user" "$password" | chpasswd --encrypted
+            set_password "$user" "$password" "$ages"
         fi
         for group in $groups; do
             if getent group -- "$group" > /dev/null; then usermod --append --groups "$group" -- "$user"; fi
@@ -48,6 +65,30 @@ add_accounts() {
         [ -z "$keys" ] || printf '%s\n' "$keys" | as_user "$user" sh -ec 'umask 077; mkdir -p "$1"; [ -s "$1/authorized_keys" ] || cat > "$1/authorized_keys"' \
             sh "$(getent passwd -- "$user" | cut -d : -f 6)/.ssh"
     done
+}
+
+# Prints the shell that an account gets here. One that limits him stays even if it is missing: a package may bring it later.
+usable_shell() {
+    case ${1##*/} in
+        zsh | fish | tcsh | csh | ksh | mksh)
+            [ -x "$1" ] || DEBIAN_FRONTEND=noninteractive apt-get -qq -y -o DPkg::Lock::Timeout=60 install "${1##*/}" < /dev/null > /dev/null 2>&1 || true
+            # Bash allows no more than these do.
+            [ -x "$1" ] || set -- /bin/bash
+            ;;
+    esac
+    printf '%s\n' "${1:-/bin/sh}"
+}
+
+# Usage: set_password USER HASH AGES. An expired account is never open, not even for a moment.
+set_password() {
+    IFS=, read -r changed least most warning inactive expires <<END
+$3
+END
+    chage --expiredate "${expires:--1}" -- "$1"
+    printf '%s:%s\n' "$1" "$2" | chpasswd --encrypted
+    if [ "$2" != '!' ] && [ -n "$changed" ]; then
+        chage --lastday "$changed" --mindays "${least:--1}" --maxdays "${most:--1}" --warndays "${warning:--1}" --inactive "${inactive:--1}" -- "$1"
+    fi
 }
 
 # Prints a `user` line for each account of a service, and a `group` line for each group that has members.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stead_proto::features::restrictions::Restrictions;
 
 use super::rehearsal::{Part, SENDING, SHORT, SITE, calling, packing};
 use super::script::Script;
@@ -39,6 +40,8 @@ pub struct Description {
     pub apt_sources: String,
     pub people: String,
     pub services: String,
+    /// Whom the servers refused. `None` in a set of release 0.23.
+    pub restrictions: Option<Restrictions>,
 }
 
 impl Description {

@@ -19,6 +19,7 @@ pub mod pages;
 pub mod program;
 pub mod rehearsal;
 pub mod restore;
+pub mod restrictions;
 mod script;
 pub mod ssh;
 pub mod standby;

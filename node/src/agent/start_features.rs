@@ -7,7 +7,8 @@ use crate::base::config::Config;
 use crate::base::identity::Identity;
 use crate::features::{
     Calls, Context, Links, Reads, absence, access, backup, certificates, configuration, database, files,
-    firewall, integrity, jobs, locks, notify, placement, rebuild, release, secret_files, status_page,
+    firewall, integrity, jobs, locks, notify, placement, rebuild, release, restrictions, secret_files,
+    status_page,
 };
 use crate::transport::Transport;
 
@@ -70,6 +71,14 @@ pub(crate) fn start(
         )
         .run(),
     );
+    tasks.spawn(restrictions::keeper::run(restrictions::keeper::Keeper::new(
+        context.clone(),
+        config,
+        instance,
+        transport.clone(),
+        links.findings.clone(),
+        links.restrictions.clone(),
+    )));
     tasks.spawn(integrity::run(context.clone(), links.findings.clone()));
     tasks.spawn(jobs::run(context.clone(), links.jobs.subscribe(), permit_changes));
     tasks.spawn(locks::run(context.clone()));

@@ -312,6 +312,34 @@ pub(crate) fn with_file_rights_of<T>((user, group): (u32, u32), work: impl FnOnc
     Ok(work())
 }
 
+/// Moves the calling thread, and the programs that it starts, into an empty network namespace.
+pub(crate) fn enter_new_network() -> io::Result<()> {
+    // SAFETY: unlike a table of descriptors, a network namespace is nothing that the other threads rely on sharing.
+    Ok(unsafe { thread::unshare_unsafe(thread::UnshareFlags::NEWNET) }?)
+}
+
+/// Makes an interface whose IP packets are read from and written to the file, which does not block. It ends with the file.
+pub(crate) fn open_tun(name: &str) -> io::Result<std::fs::File> {
+    /// `struct ifreq` of `linux/if.h`, with its flags.
+    #[repr(C, align(8))]
+    struct Request {
+        name: [u8; libc::IFNAMSIZ],
+        flags: u16,
+        rest: [u8; 22],
+    }
+    let flags = u16::try_from(libc::IFF_TUN | libc::IFF_NO_PI).expect("the flags have 16 bits");
+    let mut request = Request { name: [0; libc::IFNAMSIZ], flags, rest: [0; 22] };
+    let room = request.name.get_mut(..name.len()).filter(|_| name.len() < libc::IFNAMSIZ);
+    room.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(name.as_bytes());
+    let access = rustix::fs::OFlags::RDWR | rustix::fs::OFlags::NONBLOCK | rustix::fs::OFlags::CLOEXEC;
+    let device = rustix::fs::open("/dev/net/tun", access, rustix::fs::Mode::empty())?;
+    // SAFETY: the call reads and writes the 40 bytes of `request`, which has the kernel's layout and outlives it.
+    if unsafe { libc::ioctl(device.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(device.into())
+}
+
 /// Returns the user and the group that the thread had before.
 fn set_file_ids((user, group): (u32, u32)) -> (u32, u32) {
     // SAFETY: both calls take a number, and touch no memory.

@@ -35,6 +35,8 @@ pub(crate) struct Links {
     pub(crate) snapshots: Catalog,
     pub(crate) token_uses: super::certificates::TokenUses,
     pub(crate) findings: Findings,
+    /// What this server tells its peers about its restrictions.
+    pub(crate) restrictions: watch::Sender<Option<String>>,
     pub(crate) comparisons: super::release::Requests,
     /// One part of the status for each file that the site names and this server lacks.
     pub(crate) missing_files: watch::Sender<Vec<FallbackSeen>>,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use stead_proto::features::integrity::baseline::FileChange;
-use stead_proto::report::inspection::{Inspection, Listener};
+use stead_proto::id::Digest;
+use stead_proto::report::inspection::{Gap, Inspection, Listener};
 use stead_proto::roster::bounded_text;
 use stead_proto::site::guard::Prefix;
 use tokio::sync::watch;
@@ -23,6 +24,9 @@ const TABLES: [(&str, &str); 4] = [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"),
 pub(crate) struct Findings {
     pub(crate) changes: watch::Sender<Option<Vec<FileChange>>>,
     pub(crate) banned: watch::Sender<Vec<Prefix>>,
+    pub(crate) gaps: watch::Sender<Vec<Gap>>,
+    /// What stead itself has made of items of the baseline. `None` is a removal.
+    pub(crate) own_changes: watch::Sender<Vec<(String, Option<Digest>)>>,
 }
 
 impl Findings {
@@ -41,6 +45,7 @@ impl Findings {
             ),
             banned,
             scheduled: super::scheduled::find(&super::Root("/".into())),
+            gaps: self.gaps.borrow().clone(),
         }
     }
 }

@@ -21,6 +21,16 @@ const PROGRAM_BYTES_MAX: u64 = 8 << 20;
 /// A large journal is read only for so many seconds, from its newest entry on.
 const READ_WITHIN: Duration = Duration::from_secs(3);
 
+/// A login that has succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Accepted {
+    pub(crate) user: String,
+    pub(crate) from: IpAddr,
+    /// Its fingerprint; `None` for a password.
+    pub(crate) key: Option<String>,
+    pub(crate) unix_ms: u64,
+}
+
 /// Whether this server has an sshd that does not know `btmp`.
 pub(super) fn is_needed(root: &Root) -> bool {
     let programs = PROGRAMS.map(|path| root.text(path, PROGRAM_BYTES_MAX));
@@ -31,6 +41,17 @@ pub(super) fn is_needed(root: &Root) -> bool {
 /// The newest first. Blocks.
 pub(super) fn successful() -> Vec<Login> {
     messages(&["--grep=^Accepted ", "--lines=256"]).lines().filter_map(success).collect()
+}
+
+/// The newest first, whatever the sshd. Blocks.
+pub(crate) fn accepted() -> Vec<Accepted> {
+    let read = |line: &str| {
+        let Login { user, from, unix_ms } = success(line)?;
+        // A certificate's line goes on with the key of its authority.
+        let key = line.split(' ').find(|word| word.starts_with("SHA256:")).map(String::from);
+        Some(Accepted { user, from: from?, key, unix_ms })
+    };
+    messages(&["--grep=^Accepted ", "--lines=256"]).lines().filter_map(read).collect()
 }
 
 /// The sources of the failed logins of the last `seconds`, the newest first. Blocks.

@@ -63,6 +63,8 @@ log_events! {
     THROTTLE_LIFTED = "throttle-lifted": "new connections are no longer limited",
     SYN_PROXY_UP = "shield-up": "a SYN flood arrives: a SYN proxy protects the site's ports",
     SYN_PROXY_DOWN = "shield-down": "the SYN proxy is removed",
+    RESTRICTIONS_CHANGED = "restrictions-changed": "this server has taken a setting of sshd or a revocation from another one",
+    RESTRICTIONS_FAILED = "restrictions-failed": "this server cannot be kept as closed as the first one: this is tried again",
     FIREWALL_CHANGED = "firewall-changed": "this server's firewall has new rules, perhaps on trial",
     FIREWALL_RESTORED = "firewall-restored": "another program changed or deleted the firewall's rules: they are loaded again",
     FIREWALL_FAILED = "firewall-failed": "the firewall's rules cannot be loaded: this is tried again",

@@ -29,4 +29,5 @@ pub mod pages;
 pub mod placement;
 pub mod rebuild;
 pub mod release;
+pub mod restrictions;
 pub mod status_page;

@@ -64,6 +64,8 @@ pub enum Request {
     Undo(Name, Undo),
     /// Use the token of this certificate. A server sends it to the token server.
     UseToken(Name, crate::site::tokens::TokenUse),
+    /// Get what this server refuses, and has revoked. Sent only between nodes.
+    Restrictions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +102,8 @@ pub enum Answer {
     Undo(UndoPreview),
     /// The token was used. For an account, this is its secret.
     TokenUsed(Option<Secret>),
+    /// The JSON of a [`crate::features::restrictions::Published`].
+    Restrictions(String),
 }
 
 impl Request {
@@ -162,6 +166,7 @@ impl Answer {
             | Self::Secrets(_)
             | Self::Release(_)
             | Self::Remains(_)
+            | Self::Restrictions(_)
             | Self::Recovers(_) => {}
         }
         self

@@ -24,6 +24,20 @@ pub struct Inspection {
     /// The operator's own timers and cron jobs that run whether or not this server is the holder.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scheduled: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gaps: Vec<Gap>,
+}
+
+/// A way in which a server admits others than the site's first server does. Each has its sentences, with what to do.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Gap {
+    MoreOpen(String),
+    /// It may be more open.
+    Unchecked(String),
+    /// It refuses visitors that the first server may admit.
+    RefusesVisitors(String),
+    /// It refuses something else that the first server may admit.
+    MoreClosed(String),
 }
 
 /// A socket that other hosts may reach.

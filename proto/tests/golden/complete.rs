@@ -29,6 +29,8 @@ const SAMPLED_AS: &[(&str, &str)] = &[
 
 /// Only JSON has these. `stead restore` tests them with a set that an earlier release has written.
 const STORED_AS_JSON: [&str; 2] = ["offsite::Set", "offsite::SetPart"];
+/// The same for all types of this module. The agent tests them with a stored file.
+const JSON_MODULE: &str = "features::restrictions::";
 
 #[test]
 fn every_serialised_type_has_a_sample() {
@@ -41,7 +43,8 @@ fn every_serialised_type_has_a_sample() {
         let is_namesake = |other: &&String| other.rsplit("::").next() == path.rsplit("::").next();
         sampled.iter().filter(is_namesake).count() >= types.iter().filter(is_namesake).count()
     };
-    let is_json = |path: &str| STORED_AS_JSON.iter().any(|name| path.ends_with(name));
+    let is_json =
+        |path: &str| path.starts_with(JSON_MODULE) || STORED_AS_JSON.iter().any(|name| path.ends_with(name));
     let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path) && !is_json(path)).collect();
     assert_eq!(missing, Vec::<&String>::new(), "add samples of these to tests/golden");
 }

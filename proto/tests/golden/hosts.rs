@@ -9,7 +9,7 @@ use stead_proto::features::integrity::spec::IntegrityPolicy;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
-use stead_proto::report::inspection::{Inspection, Listener, Login};
+use stead_proto::report::inspection::{Gap, Inspection, Listener, Login};
 use stead_proto::site::guard::Prefix;
 use stead_proto::site::{Ports, Site, Watch};
 use stead_proto::state::State;
@@ -63,10 +63,15 @@ pub(crate) fn inspection() -> Inspection {
         other_firewalls: vec!["ufw".into()],
         banned: vec![network()],
         scheduled: Vec::new(),
+        gaps: Vec::new(),
     }
 }
 
 pub(crate) fn add(samples: &mut Samples) {
+    let gaps = every!(Gap: MoreOpen("a".into()); Unchecked("b".into()); RefusesVisitors("c".into()); MoreClosed("d".into()););
+    samples.add_all("inspection::Gap", gaps, LIMIT);
+    let with_gaps = Inspection { gaps: vec![Gap::MoreOpen("a".into())], ..inspection() };
+    samples.add("inspection::Inspection::gaps", with_gaps, LIMIT);
     let policy = IntegrityPolicy { enabled: false, watch: vec!["/a".into()], ignore: vec!["/b".into()] };
     let baseline =
         Baseline { revision: 70_000, is_complete: true, items: [("/etc/a".into(), item())].into() };

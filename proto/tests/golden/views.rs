@@ -204,14 +204,14 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 16] {
+fn requests() -> [(&'static str, Request); 17] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
         Survey(stead_proto::features::database::spec::Installation::Container("db".into())); Inspect; Forecast; Secrets;
         Release(NodeId(300)); Undo(crate::parts::name("up"), crate::hostile::UNDO);
-        UseToken(crate::parts::name("www"), stead_proto::site::tokens::TokenUse::Account(NodeId(300)));)
+        UseToken(crate::parts::name("www"), stead_proto::site::tokens::TokenUse::Account(NodeId(300))); Restrictions;)
 }
 
-fn answers() -> [(&'static str, Answer); 16] {
+fn answers() -> [(&'static str, Answer); 17] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -229,6 +229,7 @@ fn answers() -> [(&'static str, Answer); 16] {
         Release(crate::release::comparison().into());
         Undo(crate::hostile::preview());
         TokenUsed(None);
+        Restrictions("{}".into());
     )
 }
 

@@ -146,6 +146,7 @@ async fn one(
             | Answer::Snapshots(_)
             | Answer::Undo(_)
             | Answer::TokenUsed(_)
+            | Answer::Restrictions(_)
             | Answer::Survey(_)
             | Answer::Forecast(_)
             | Answer::Secrets(_)
@@ -258,6 +259,7 @@ mod tests {
             | Request::Snapshots(_)
             | Request::Undo(..)
             | Request::UseToken(..)
+            | Request::Restrictions
             | Request::Survey(_)
             | Request::Inspect
             | Request::Forecast

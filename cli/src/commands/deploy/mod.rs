@@ -16,7 +16,7 @@ mod known;
 mod logins;
 mod newcomers;
 mod output;
-mod program;
+pub(super) mod program;
 mod server;
 mod serving;
 mod settle;

@@ -19,6 +19,7 @@ use stead_deploy::servers::application::{self, making_container};
 use stead_deploy::servers::export::{Description, packing_code};
 use stead_deploy::servers::rehearsal::Part;
 use stead_node::base::container_definition::path_for;
+use stead_node::features::restrictions::for_successor;
 use stead_proto::codec;
 use stead_proto::features::database::spec::cluster_of_unit;
 use stead_proto::site::Site;
@@ -74,6 +75,7 @@ fn describe(site: &Site, survey: &Survey) -> Description {
     let docker = |words: Vec<String>| [vec!["docker".into()], words].concat();
     let (system, machine) = (survey.system.clone(), survey.machine.clone());
     let mut description = Description { system, machine, site: write(site), ..Description::default() };
+    description.restrictions = Some(for_successor().unwrap_or_default().with_firewall_of(site));
     if projects.is_empty() && singles.is_empty() {
         return description;
     }

@@ -1,14 +1,16 @@
 //! `stead protect`: makes a running server redundant, without a change of the operator's files.
 //!
 //! ```text
-//! survey ─▶ plan ─▶ site.toml ─▶ rehearsal ─▶ steps: deploy, sync, databases, backups, DNS, drill, away
+//! survey ─▶ plan ─▶ site.toml ─▶ closing ─▶ rehearsal ─▶ steps: deploy, sync, databases, backups, DNS, drill, away
 //! ```
 //!
 //! **Invariant.** Nothing is changed before the operator has seen what is not covered. From then on site.toml decides, so he
 //! can edit it, and run the same command again.
 
 mod adoption;
+mod approved_logins;
 mod certbot;
+mod closing;
 mod compose;
 mod containers;
 #[cfg(test)]
@@ -256,12 +258,16 @@ async fn protect(args: &ProtectArgs, global: &Global, output: &Output) -> Result
         // Once the first step has begun, the rehearsal has passed.
         wants_rehearsal: goal == Goal::Protect && !context.exists() && !args.no_rehearsal,
         wants_drill: !args.no_drill,
+        baseline: mesh
+            .state()
+            .and_then(|state| state.baselines.of.get(&state.member_named(first.name.as_str())?.id).cloned()),
         runner: Runner::default(),
         running: &running,
     };
     let global = Global { context: Some(context.clone()), timeout: None, ..global.clone() };
     let deployment = Deployment { args: deploy_arguments(args)?, global: &global, output };
     let work = async {
+        Box::pin(steps.close_standby(&args.programs)).await?;
         if steps.wants_rehearsal {
             steps.rehearse().await?;
         }

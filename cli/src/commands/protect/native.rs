@@ -52,20 +52,18 @@ fn add_listener(plan: &mut Plan, listener: &Listener, sources: Option<BTreeSet<&
         (true, port, "ssh.service" | "sshd.service", _) => plan.ssh_port = Some(port),
         // Their ports come from the Compose files.
         (_, _, "docker.service" | "stead.service", _) | (false, 68 | 546, ..) | (true, 22, ..) => {}
-        (true, port @ (80 | 443), _, sources) => {
-            if plan.ports.insert(port) && sources.is_some() {
-                plan.notes.push(format!("ufw opens port {port} only for some, but the standby will take everybody's visits, and pass them on. Limit it in [firewall]."));
-            }
-        }
-        // The standby would pass everybody on, so such a port does not move with the site.
+        // The standby admits whom this server is measured to admit.
+        (true, port @ (80 | 443), ..) => _ = plan.ports.insert(port),
+        // Such a port serves certain peers, so it does not move with the site.
         (.., Some(sources)) => {
             for source in sources {
                 let is_address =
                     source.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok());
                 if is_address {
                     plan.open.insert(format!("{rule} from {source}"));
-                } else if plan.open.insert(rule.clone()) {
-                    plan.notes.push(format!("ufw opens port {rule} only on {source}, but the standby will open it for everybody. Limit it in [firewall]."));
+                } else {
+                    // [firewall] knows no interfaces, but the measurement does.
+                    plan.open.insert(rule.clone());
                 }
             }
         }

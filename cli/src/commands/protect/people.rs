@@ -21,13 +21,13 @@ pub(super) fn add(plan: &mut Plan, survey: &Survey, standby: Option<&Survey>) {
     let (there, names): (Vec<_>, Vec<_>) = of(survey).map(|account| &account.name).partition(is_there);
     if !there.is_empty() {
         plan.notes.push(format!(
-            "The standby has the account {} already, which keeps its password and any keys.",
+            "The standby has the account {} already, which keeps its password. It loses the keys and groups that it lacks on this server, unless you log in with it.",
             list(&there)
         ));
     }
     if !names.is_empty() {
         plan.notes.push(format!(
-            "The standby will get the login of {}, with the same keys, password and groups.",
+            "The standby will get the login of {}, with the same keys, password, groups, shell and expiry. Its sshd will first refuse what this one refuses.",
             list(&names)
         ));
     }

@@ -6,7 +6,7 @@ use super::signed::{names_directory, names_stand_in};
 use super::steps::{Server, Steps};
 use super::survey::Survey;
 use super::volumes::volume_path;
-use super::{networks, people, recipe, single};
+use super::{approved_logins, networks, people, recipe, single};
 use crate::commands::shared::setup::{Goal, Stage};
 use crate::progress;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,8 +89,15 @@ impl Steps<'_> {
         if users.is_empty() || self.standby.runs_stead {
             return Ok(());
         }
-        let logins = if self.goal == Goal::Protect { Logins::With } else { Logins::Without };
-        accounts::copy(&self.first.host, &self.standby.host, &users, logins).await
+        let (first, standby) = (&self.first.host, &self.standby.host);
+        if self.goal == Goal::Protect {
+            return accounts::copy(first, standby, &users, Logins::With).await;
+        }
+        if let Some(baseline) = &self.baseline {
+            let all = accounts::read(first, &users, Logins::With).await?;
+            accounts::add_people(standby, &approved_logins::filter(&all, baseline)).await?;
+        }
+        accounts::copy(first, standby, &users, Logins::Without).await
     }
 
     /// The first server keeps its own rules for the site's ports.

@@ -31,6 +31,7 @@ use crate::words::span;
 use crate::{progress, view};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use stead_deploy::servers::pages::Visit;
 use stead_deploy::servers::{Host, application};
@@ -38,6 +39,7 @@ use stead_proto::features::certificates::seen::Condition;
 use stead_proto::features::database::FAILBACK_AFTER;
 use stead_proto::features::database::spec::Engine;
 use stead_proto::features::files::spec::FilesSpec;
+use stead_proto::features::integrity::baseline::Baseline;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::id::Name;
 use stead_proto::report::Report;
@@ -73,6 +75,8 @@ pub(super) struct Steps<'a> {
     /// After a rehearsal, the code, the images and the mirrors do not travel again.
     pub(super) wants_rehearsal: bool,
     pub(super) wants_drill: bool,
+    /// That of the first server, once there is a mesh.
+    pub(super) baseline: Option<Arc<Baseline>>,
     pub(super) runner: Runner,
     pub(super) running: &'a Running,
 }

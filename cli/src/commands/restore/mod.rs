@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** The domain changes last, and only if the pages work. A server that has a site is never touched.
 
+mod closing;
 mod domain;
 mod output;
 mod sets;
@@ -138,10 +139,11 @@ async fn restore(args: &RestoreArgs, output: &Output) -> Result<Exit, Failure> {
     }
     confirm(&question, args.yes).await?;
     progress::show_without_terminal();
+    let left_open = Box::pin(closing::close(&server, &chosen)).await?;
     let broken = steps::take_all(&place, &server, &chosen).await?;
     let pointed =
         if is_pointed { domain::point(&chosen, &addresses, args.dns_token.as_deref()).await } else { Ok(()) };
-    let mut next_steps = Vec::new();
+    let mut next_steps = Vec::from_iter(left_open);
     if let Err(why) = &pointed {
         let why = terminal_safe(why);
         next_steps.push(format!("Point {} to {shown} yourself. stead could not: {why}.", list(&names)));

@@ -118,6 +118,10 @@ pub(super) fn next_steps(chosen: &Chosen, has_ufw: bool) -> Vec<String> {
     if !chosen.description.people.trim().is_empty() {
         steps.push("The accounts of people have no password and no SSH key. Give them new ones.".into());
     }
+    let mut rules = chosen.description.restrictions.iter().flat_map(|restrictions| &restrictions.ports);
+    if rules.any(|rule| !rule.admission.is_public()) {
+        steps.push("It admits only the addresses that the old server admitted, and yours for SSH. See docs/hardening.md to change that.".into());
+    }
     if !site.certificates.is_empty() {
         steps.push("Check that something renews the certificates, as with `certbot renew --dry-run`.".into());
     }

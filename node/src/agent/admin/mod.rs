@@ -147,6 +147,16 @@ impl Admin {
                     features::blocking(move || features::rebuild::secrets::hand_over(&state, me, peer)).await;
                 files.map_or_else(|error| unavailable(error.to_string()), Answer::Secrets)
             }
+            Request::Restrictions => {
+                if !matches!(requester, Requester::Peer(_)) {
+                    return unavailable("only nodes may send this request".into());
+                }
+                let published = self.links.restrictions.borrow().clone();
+                published.map_or_else(
+                    || unavailable("this node has only just started".into()),
+                    Answer::Restrictions,
+                )
+            }
             Request::Survey(_)
             | Request::Inspect
             | Request::Forecast
@@ -197,6 +207,7 @@ impl Admin {
             | Answer::Release(_)
             | Answer::Undo(_)
             | Answer::TokenUsed(_)
+            | Answer::Restrictions(_)
             | Answer::Survey(_) => None,
         }
     }

@@ -196,6 +196,7 @@ impl Admin {
             | Answer::Inspection(_)
             | Answer::Undo(_)
             | Answer::TokenUsed(_)
+            | Answer::Restrictions(_)
             | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
@@ -221,6 +222,7 @@ impl Admin {
             | Answer::Inspection(_)
             | Answer::Undo(_)
             | Answer::TokenUsed(_)
+            | Answer::Restrictions(_)
             | Answer::Survey(_) => return false,
         };
         let mut states = self.state.clone();

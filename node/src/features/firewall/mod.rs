@@ -2,9 +2,9 @@
 //!
 //! **Invariant.** The table outlives the agent. Without `[firewall]` there is none, and this task sleeps.
 
-mod rules;
+pub(crate) mod rules;
 mod saved;
-mod table;
+pub(crate) mod table;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -15,9 +15,9 @@ use stead_proto::features::firewall::spec::Firewall;
 use stead_proto::site::Ports;
 use stead_proto::time::Instant;
 
-pub(super) const BASE_CHAIN: &str = "incoming";
+pub(crate) const BASE_CHAIN: &str = "incoming";
 /// The bridges of containers and virtual machines on this server.
-const LOCAL_BRIDGES: [&str; 8] =
+pub(crate) const LOCAL_BRIDGES: [&str; 8] =
     ["docker*", "br-*", "cni*", "podman*", "virbr*", "lxcbr*", "lxdbr*", "incusbr*"];
 /// The name in a match, the name of the family, and the type of an address.
 const FAMILIES: [(&str, &str, &str); 2] = [("ip", "ipv4", "ipv4_addr"), ("ip6", "ipv6", "ipv6_addr")];
@@ -145,7 +145,7 @@ impl Rules {
 }
 
 /// Deletes a table, whether or not it exists.
-pub(super) fn deletion(table: &str) -> String {
+pub(crate) fn deletion(table: &str) -> String {
     format!("add table inet {table}\ndelete table inet {table}\n")
 }
 

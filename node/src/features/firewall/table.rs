@@ -19,7 +19,7 @@ const CHANGES: u32 = 1 << 6;
 const NOTICE_BYTES_MAX: usize = 8_192;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LoadError {
+pub(crate) enum LoadError {
     #[error(transparent)]
     Nft(#[from] nft::Error),
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub(super) enum LoadError {
 }
 
 #[derive(Debug)]
-pub(super) struct Table {
+pub(crate) struct Table {
     name: String,
     /// The script that the kernel has; empty if it has no table, and `None` if that is unknown.
     loaded: Option<String>,
@@ -39,17 +39,17 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(name: String) -> Self {
+    pub(crate) fn new(name: String) -> Self {
         let loaded = (!exists(&name)).then(String::new);
         Self { name, loaded, notices: None }
     }
 
-    pub(super) fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.loaded.is_some()
     }
 
     /// Replaces the rules. An empty script deletes the table.
-    pub(super) async fn load(&mut self, script: String) -> Result<(), LoadError> {
+    pub(crate) async fn load(&mut self, script: String) -> Result<(), LoadError> {
         if self.loaded.as_ref() == Some(&script) {
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl Table {
     }
 
     /// Completes when the table may differ from what was loaded. Returns whether that is certain.
-    pub(super) async fn changed(&mut self) -> bool {
+    pub(crate) async fn changed(&mut self) -> bool {
         let Some(notices) = &self.notices else { return std::future::pending().await };
         let name = [self.name.as_bytes(), b"\0"].concat();
         let is_certain = loop {

@@ -99,6 +99,7 @@ impl Checker {
         let mut comparison =
             state.baselines.compare(self.context.me, scan, &state.site.integrity, &state.login_digests());
         comparison.changes.retain(|change| !state.is_made_by_sync(self.context.me, change));
+        comparison.excuse(&self.findings.own_changes.borrow());
         tokio::task::block_in_place(|| {
             self.authors.judge(state, self.context.me, scan, &mut comparison.changes)
         });

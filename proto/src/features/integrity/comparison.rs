@@ -166,6 +166,19 @@ impl Baselines {
 }
 
 impl Comparison {
+    /// Takes out the changes that stead has made itself. A removal is recorded, so that it is a change if the item comes back.
+    pub fn excuse(&mut self, own_changes: &[(String, Option<Digest>)]) {
+        let is_own = |change: &mut FileChange| {
+            let now = change.now.as_ref().map(|item| item.digest);
+            own_changes.iter().any(|(name, digest)| *name == change.name && *digest == now)
+        };
+        for change in self.changes.extract_if(.., is_own) {
+            if change.now.is_none() {
+                self.updates.push((change.name, None));
+            }
+        }
+    }
+
     /// The part that fits into a report.
     #[must_use]
     pub fn seen(&self) -> IntegritySeen {

@@ -126,6 +126,7 @@ fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
         | Answer::Inspection(_)
         | Answer::Undo(_)
         | Answer::TokenUsed(_)
+        | Answer::Restrictions(_)
         | Answer::Survey(_)
         | Answer::Remains(_)
         | Answer::Recovers(_)
