@@ -269,6 +269,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::certbot::play,
     ),
     on_trixie(
+        "protect-closed",
+        "The standby of a private site is as closed as the first server",
+        cases::NOTES_IMAGES,
+        protect::closed::play,
+    ),
+    on_trixie(
         "protect-replaced",
         "`stead protect --replace` gives the shop in Compose a new server",
         cases::COMPOSE_IMAGES,

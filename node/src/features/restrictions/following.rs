@@ -128,9 +128,9 @@ impl Round {
             )
         };
         let mut gaps = Vec::new();
-        for service in held_back.into_iter().filter(|service| !service.has_named_sources(site)) {
+        for service in held_back {
             gaps.push(Gap::MoreOpen(format!(
-                "{first_name} now shuts visitors out of {service}, but {own_name} does not: that may be a mistake, or an intruder. Open it again, or {}.",
+                "{first_name} now shuts visitors out of {service}, but {own_name} does not: that may be a mistake, or an intruder. Open it again, remove it from the endpoint's ports, or {}.",
                 naming(service)
             )));
         }

@@ -17,6 +17,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 const RULES_MAX: usize = 128;
+/// Another port of the site may be that of a store, which the operator has good reason to close.
+const WEB: [Service; 2] = [Service::Tcp(80), Service::Tcp(443)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Service {
@@ -181,7 +183,8 @@ impl Restrictions {
         let mut held_back = BTreeSet::new();
         for rule in &first.ports {
             let before = self.rule(rule.service).map(|known| &known.admission);
-            let is_outage = if is_site_closed {
+            let is_page_closed = WEB.contains(&rule.service) && rule.admission.is_nobody();
+            let is_outage = if is_site_closed || is_page_closed {
                 before.map_or(position.is_holder, |before| !before.is_nobody())
             } else {
                 let has_become_private =

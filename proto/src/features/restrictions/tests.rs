@@ -36,6 +36,21 @@ fn a_standby_stays_open_if_the_operator_closes_the_site_to_everybody() {
 }
 
 #[test]
+fn of_several_ports_a_store_may_be_closed_to_everybody_but_not_the_pages() {
+    let mut site = site();
+    site.endpoints.values_mut().for_each(|endpoint| endpoint.ports = vec![80, 443, 6_379]);
+    let with = |sources: [&str; 3]| {
+        let measurement =
+            [80, 443, 6_379].map(Service::Tcp).into_iter().zip(sources.map(admission)).collect();
+        let mut restrictions = Restrictions::default();
+        restrictions.take_measurement(measurement, Origin::Server(FIRST), Author::Operator);
+        restrictions
+    };
+    let held_back = with([EVERYBODY; 3]).follow(&with([EVERYBODY, NOBODY, NOBODY]), position(&site, STANDBY));
+    assert_eq!(held_back, [Service::Tcp(443)].into());
+}
+
+#[test]
 fn a_ban_follows_without_the_operator() {
     let all_but_one = "0.0.0.0-192.0.2.6 192.0.2.8-255.255.255.255 ::/0";
     assert_eq!(after_change(&site(), all_but_one, Author::Unknown), admission(all_but_one));
