@@ -380,6 +380,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 22, to: "Listing", name: "scope" },
     Added { version: 22, to: "Chunk", name: "Age" },
     Added { version: 22, to: "FilesSeen", name: "unsaved" },
+    Added { version: 22, to: "DatabaseSeen", name: "set_aside" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
