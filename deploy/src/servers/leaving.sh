@@ -29,14 +29,15 @@ own_port() {
     esac
 }
 
-# Whether the database would start writable.
+# Whether the database would start writable, and waits for no copy.
 is_released() {
     # shellcheck disable=SC2016 # The inner shell expands it.
     case $KIND in
         mysql) [ ! -e "$ROOT/etc/mysql/mysql.conf.d/zz-stead.cnf" ] ;;
         mariadb) [ ! -e "$ROOT/etc/mysql/mariadb.conf.d/99-stead.cnf" ] ;;
         mariadb-bridged) [ ! -e "$PLACE/conf.d/stead.cnf" ] ;;
-        *) at_postgres '[ ! -e "$PGDATA/standby.signal" ] && [ ! -e "$PGDATA/recovery.signal" ]' ;;
+        *) at_postgres '[ ! -e "$PGDATA/standby.signal" ] && [ ! -e "$PGDATA/recovery.signal" ] &&
+            ! grep -Eqs "^(primary_slot_name|synchronous_standby_names) = .*stead_" "$PGDATA/postgresql.auto.conf"' ;;
     esac
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn seen() -> DatabasesSeen {
         }),
         problem: Some(Problem::OtherData),
         platform: "PostgreSQL 15 on aarch64 with glibc 2.36".into(),
+        set_aside: None,
     };
     DatabasesSeen {
         relay_key: key(1).public(),
@@ -105,6 +106,8 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("database::Position", AT, LIMIT);
     samples.add("database::Record", record.clone(), LIMIT);
     samples.add("database::Request", copy.request.clone().unwrap(), LIMIT);
+    let set_aside = Some("/var/lib/mysql.stead/replaced-20260101T000000Z".into());
+    samples.add("database::DatabaseSeen::set_aside", DatabaseSeen { set_aside, ..copy.clone() }, LIMIT);
     samples.add("database::DatabaseSeen", copy, LIMIT);
     samples.add("database::DatabasesSeen", seen(), LIMIT);
     samples.add(

@@ -149,6 +149,20 @@ fn a_primary_does_not_stay_the_leader() {
     assert!(world.nodes[&primary].decided.rejected_leaders.contains(&primary));
 }
 
+#[test]
+fn a_primary_with_new_data_has_its_copies_set_theirs_aside_unless_it_is_in_quarantine() {
+    let (mut world, [primary, copy, other]) = protected(false);
+    tell(&mut world, primary, FLOOR, Some(Change::Adopt { system_id: 8 }));
+    let new = record(&world);
+    assert_eq!((new.primary, new.system_id, new.epoch_min), (primary, 8, new.epoch));
+    assert_eq!((new.synced.len(), new.replace), (0, [copy, other].into()));
+
+    let (mut world, [primary, ..]) = protected(false);
+    crate::quarantine::scan(&mut world, primary);
+    tell(&mut world, primary, FLOOR, Some(Change::Adopt { system_id: 8 }));
+    assert_eq!(record(&world).system_id, 7);
+}
+
 /// The primary, which holds the endpoint; its synchronous copy, which offers to take over; and another copy.
 pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
     let (mut world, _) = settled(3);

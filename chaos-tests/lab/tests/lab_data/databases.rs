@@ -33,6 +33,7 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
         let drill = lab.until("a drill passes", |lab| lab.stead("drill www --stay 1s").map(Some))?;
         ensure!(drill.contains("database main followed both times"), "{drill}");
         a_switchover_lets_a_transaction_end(lab)?;
+        a_switchover_keeps_unlogged_tables(lab)?;
         restarts_of_agents_cut_no_session(lab)?;
         a_report_on_the_copy_does_not_delay_its_promotion(lab)?;
         an_image_from_a_promotion_does_not_start_writable(lab)?;
@@ -186,6 +187,24 @@ fn a_paused_copy_a_bypass_and_a_hung_postmaster_are_not_called_protected() {
 
 #[needs(root, "pg_lsclusters")]
 #[test]
+fn a_copy_that_has_become_empty_is_set_aside_and_made_anew() {
+    run(|lab| {
+        lab.apply(Alone::Write)?;
+        let [_, copy] = lab.until_protected()?;
+        lab.server(copy)?.shell("initdb --no-sync --pgdata \"$PGDATA.empty\" > /dev/null")?;
+        lab.server(copy)?.kill()?;
+        let data = lab.server(copy)?.disk().join("main");
+        fs::remove_dir_all(&data)?;
+        fs::rename(data.with_added_extension("empty"), &data)?;
+        lab.server(copy)?.boot()?;
+        let kept = "test -e \"$PGDATA\".stead/replaced-*/PG_VERSION";
+        lab.until("the empty database is set aside", |lab| lab.server(copy)?.shell(kept).map(Some))?;
+        lab.until_protected().map(drop)
+    });
+}
+
+#[needs(root, "pg_lsclusters")]
+#[test]
 fn a_limit_that_is_lower_on_the_copy_is_named() {
     run(|lab| {
         lab.apply_steady()?;
@@ -235,6 +254,20 @@ fn a_switchover_lets_a_transaction_end(lab: &mut DatabaseLab) -> anyhow::Result<
         lab.server(primary)?.shell("rm /run/database/held")?;
         Ok(client.wait()?.success().then_some(()))
     })
+}
+
+fn a_switchover_keeps_unlogged_tables(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    let [primary, _] = lab.until_protected()?;
+    lab.move_to(primary)?;
+    let [primary, copy] = lab.until_protected()?;
+    lab.sql(primary, "create unlogged table baskets (id serial primary key)")?;
+    lab.sql(primary, "create unlogged table items (basket int references baskets)")?;
+    lab.sql(primary, "insert into baskets default values; insert into items values (1)")?;
+    lab.move_to(copy)?;
+    let unlogged = "select count(*) from pg_class where relkind = 'r' and relpersistence = 'u'";
+    lab.until("the tables are unlogged again", |lab| Ok((lab.sql(copy, unlogged)? == "2").then_some(())))?;
+    ensure!(lab.sql(copy, "select count(*) from baskets join items on basket = id")? == "1");
+    lab.sql(copy, "drop table items, baskets").map(drop)
 }
 
 fn restarts_of_agents_cut_no_session(lab: &mut DatabaseLab) -> anyhow::Result<()> {

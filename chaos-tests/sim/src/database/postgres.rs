@@ -47,6 +47,8 @@ pub(super) struct Primary {
     /// Whether commits heed the setting yet.
     pub(super) waits: bool,
     pub(super) is_checkpointed: bool,
+    /// Whether it has started writable. It then shows commits that were waiting, as a read-only start would.
+    pub(super) is_restarted: bool,
     pub(super) slots: BTreeSet<NodeId>,
     /// What each connected copy has confirmed.
     pub(super) senders: BTreeMap<NodeId, u64>,
@@ -123,7 +125,9 @@ impl Postgres {
             None => Process::Stopped,
             Some(disk) if disk.starts_read_only => Process::Standby { is_streaming: false },
             Some(disk) if disk.is_guarded => Process::Stopped,
-            Some(_) => Process::Primary(Primary { is_checkpointed: true, ..Primary::default() }),
+            Some(_) => {
+                Process::Primary(Primary { is_checkpointed: true, is_restarted: true, ..Primary::default() })
+            }
         };
     }
 

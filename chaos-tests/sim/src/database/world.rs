@@ -212,7 +212,12 @@ impl<'t> World<'t> {
             && self.engine == Engine::MariaDb
             && record.primary == host.id
             && record.previous.is_some();
-        let is_covered = |image: &Disk| image.position() < record.floor;
+        // One that starts writable has taken commits before any agent could judge it.
+        let restarts_writable = self.restarts_writable();
+        let is_covered = |image: &Disk| {
+            image.position() < record.floor
+                && (!restarts_writable || image.starts_read_only || image.is_guarded)
+        };
         if self.was_restored || is_given_back || !host.image.as_ref().is_some_and(is_covered) {
             return;
         }
@@ -302,6 +307,7 @@ impl<'t> World<'t> {
     /// An interrupted action does its first half.
     fn carry_out(&mut self, at: usize, action: &Action, is_interrupted: bool) -> Option<()> {
         let source = self.source_of(at).map(|source| self.hosts[source].postgres.clone());
+        let (id, restarts_writable) = (self.hosts[at].id, self.restarts_writable());
         let postgres = &mut self.hosts[at].postgres;
         match (action, &mut postgres.process, &mut postgres.disk) {
             (Action::Start, _, Some(disk)) => {
@@ -310,7 +316,8 @@ impl<'t> World<'t> {
             }
             (Action::Stop | Action::Kill, process, _) => *process = Process::Stopped,
             (Action::Mark(marker), _, Some(disk)) => {
-                (disk.marker, disk.starts_read_only, disk.is_guarded) = (Some(*marker), true, false);
+                (disk.marker, disk.is_guarded) = (Some(*marker), false);
+                disk.starts_read_only = !restarts_writable || marker.primary != id;
             }
             (Action::Promote(marker), process @ Process::Standby { .. }, Some(disk)) => {
                 (disk.marker, disk.awaited, disk.unapplied) = (Some(*marker), Some(Awaited::NOBODY), 0);
@@ -415,12 +422,18 @@ impl<'t> World<'t> {
 
     /// Clients write and read wherever a relay lets them, or without one wherever the database does.
     fn serve(&mut self, at: usize) -> Result<(), String> {
+        let (restarts_writable, mut counts_reads) = (self.restarts_writable(), true);
         let host = &mut self.hosts[at];
         // Without the relay, it does not matter which record the agent has.
         let marker = host.postgres.disk.as_ref().and_then(|disk| disk.marker).filter(|_| self.is_direct);
         let epoch = marker.map_or(host.open.1, |marker| marker.epoch);
         if let (Process::Primary(primary), Some(disk)) = (&mut host.postgres.process, &host.postgres.disk) {
             primary.waits |= disk.awaited != Some(Awaited::NOBODY) && self.rng.chance(50_000);
+            if restarts_writable && primary.is_restarted {
+                // It has read its setting before its first session.
+                primary.waits |= disk.awaited != Some(Awaited::NOBODY);
+                counts_reads = false;
+            }
             primary.waits &=
                 self.defect != Some(Defect::WaitTimesOut) || primary.pending.len() < TIMES_OUT_AFTER;
         }
@@ -437,7 +450,7 @@ impl<'t> World<'t> {
         }
         self.totals.acknowledged += u64::try_from(acknowledged.len()).expect("a length fits");
         let (newest, has) = &self.newest;
-        for number in acknowledged.into_iter().chain(host.postgres.read()) {
+        for number in acknowledged.into_iter().chain(host.postgres.read().filter(|_| counts_reads)) {
             if epoch < *newest && !has.contains(&number) {
                 return Err(format!(
                     "two primaries: epoch {epoch} promised commit {number}, which epoch {newest} lacks"
@@ -484,6 +497,11 @@ impl<'t> World<'t> {
             )),
             None => host.check_intact(),
         }
+    }
+
+    /// See rule DB4.
+    fn restarts_writable(&self) -> bool {
+        self.is_direct && self.engine == Engine::Postgres
     }
 
     fn reaches(&self, one: usize, other: usize) -> bool {

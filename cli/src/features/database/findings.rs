@@ -3,7 +3,7 @@
 use super::json::{Database, DatabaseState};
 use crate::agreement::Agreement;
 use crate::findings::Facts;
-use crate::json::Severity::Fault;
+use crate::json::Severity::{Advice, Fault};
 use crate::json::{Finding, FindingKind as Kind};
 use stead_proto::features::database::Problem;
 use stead_proto::state::State;
@@ -25,6 +25,12 @@ pub(super) fn of_one(agreement: &Agreement<'_>, state: &State, database: &Databa
             let has_other_data = matches!(problem, Problem::OtherData | Problem::PromotedByHand);
             let kind = if has_other_data { Kind::OtherData } else { Kind::Database };
             found.push(Fault.finding(kind, problem.advice(name, &server)).on(&server));
+        }
+        if let Some(directory) = report.database(name).and_then(|seen| seen.set_aside.as_ref()) {
+            let text = format!(
+                "{server} keeps data of {name} that differs from the primary's in {directory}. Delete it once you miss nothing."
+            );
+            found.push(Advice.finding(Kind::Database, text).on(&server));
         }
         if let Some(why) = report.databases.as_ref().and_then(|seen| seen.relay_problem.as_ref()) {
             found.push(Fault.finding(Kind::Database, format!("{server} {why}")).on(&server));

@@ -84,8 +84,8 @@ impl Container {
         else {
             return Ok(None);
         };
-        let json = print(Command::new("docker").args(["container", "inspect", name])).await?;
-        Self::read(name, installation.bridged(), &json).map(Some)
+        let json = docker::inspect(name).await.map_err(|error| Error::Refused(error.to_string()))?;
+        Self::read(name, installation.bridged(), &format!("[{json}]")).map(Some)
     }
 
     fn read(name: &str, bridged: Option<&Bridged>, json: &str) -> Result<Self, Error> {

@@ -106,11 +106,15 @@ pub(super) fn read_text(path: &Path) -> Option<String> {
 }
 
 pub(super) fn read(path: &Path) -> Option<Vec<u8>> {
+    read_up_to(path, FILE_BYTES_MAX)
+}
+
+pub(super) fn read_up_to(path: &Path, bytes_max: u64) -> Option<Vec<u8>> {
     let file =
         OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path).ok()?;
     let mut bytes = Vec::new();
     file.metadata().ok().filter(fs::Metadata::is_file)?;
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok().map(|_| bytes)
+    file.take(bytes_max).read_to_end(&mut bytes).ok().map(|_| bytes)
 }
 
 /// Polls for the end of processes that are not the agent's children. Returns whether it came in time.

@@ -1,6 +1,7 @@
 //! The local database server, of whichever engine.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
@@ -13,6 +14,7 @@ use super::inputs::Inputs;
 use super::mariadb::{self, MariaDb};
 use super::password::Password;
 use super::postgres::{self, Postgres};
+use super::stops::Ending;
 use crate::base::disk::free_bytes;
 use crate::features::integrity::packages;
 use crate::host::Root;
@@ -47,15 +49,57 @@ impl Installed {
         address.map(|(pid, port)| (pid.as_raw_nonzero().get().unsigned_abs(), port))
     }
 
+    pub(super) fn data(&self) -> &Path {
+        match self {
+            Self::Postgres(it) => it.data(),
+            Self::MariaDb(it) => it.data(),
+        }
+    }
+
+    /// For a server that does not answer.
+    pub(super) async fn ending(&self) -> Ending {
+        match self {
+            Self::Postgres(it) => it.ending().await,
+            Self::MariaDb(it) => it.ending().await,
+        }
+    }
+
+    /// See [`super::census`].
+    pub(super) fn census(&self) -> Option<Command> {
+        match self {
+            Self::Postgres(it) => it.census(),
+            Self::MariaDb(it) => Some(it.census()),
+        }
+    }
+
+    /// See [`super::room`]. Returns whether there was any.
+    pub(super) async fn give_up_log(&mut self) -> Result<bool, Error> {
+        match self {
+            Self::Postgres(it) => it.give_up_log().await,
+            Self::MariaDb(it) => it.give_up_log().await,
+        }
+    }
+
+    /// Whether it is a newer cluster than the one that site.toml names.
+    pub(super) fn is_upgraded(&self) -> bool {
+        matches!(self, Self::Postgres(it) if it.is_upgraded())
+    }
+
+    /// What the last new copy has set aside for the operator.
+    pub(super) fn last_kept(&self) -> Option<PathBuf> {
+        let (side, _) = match self {
+            Self::Postgres(it) => it.expiry(),
+            Self::MariaDb(it) => it.expiry(),
+        };
+        super::previous::last_kept(side)
+    }
+
     pub(super) async fn observe(&mut self) -> Local {
         let mut local = match self {
             Self::Postgres(it) => it.observe().await,
             Self::MariaDb(it) => it.observe().await,
         };
-        let data = match self {
-            Self::Postgres(it) => it.data(),
-            Self::MariaDb(it) => it.data(),
-        };
+        let data = self.data();
         if let Server::Standby(standby) = &mut local.server
             && free_bytes(data).is_some_and(|free| free < PROMOTION_BYTES)
         {

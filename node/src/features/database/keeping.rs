@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use stead_proto::features::database::relay::{RelayActivity, Target};
 use stead_proto::features::database::spec::DatabaseSpec;
 use stead_proto::features::database::{
-    Action, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step,
+    Action, Content, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step,
 };
 use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::Observation;
 use stead_proto::rules::Rules;
 use stead_proto::state::State;
 use stead_proto::time::Span;
@@ -20,14 +22,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
+use super::admission::Admission;
+use super::census::{Counter, Subject};
 use super::confirmed::ConfirmedFile;
 use super::engine::Installed;
 use super::error::Error;
+use super::fingerprint::Fingerprint;
 use super::inputs::Inputs;
+use super::known::KnownFile;
 use super::password::Password;
 use super::peers::Peers;
 use super::start_hook::StartHook;
 use super::stops::Stops;
+use super::upkeep::{self, Upkeep};
 use crate::base::{clock, sys};
 use crate::features::Context;
 use crate::host::containers::Inspected;
@@ -43,7 +50,6 @@ const LOOK_SOON: Duration = Duration::from_millis(2);
 const LOOK_OFTEN: Duration = Duration::from_millis(40);
 /// How often a missing installation is looked for.
 const FIND_EVERY: Duration = Duration::from_secs(2);
-const TIDY_EVERY: Duration = Duration::from_secs(60);
 
 /// What the keepers of this server share.
 #[derive(Clone)]
@@ -75,40 +81,52 @@ struct Keeping {
     name: Name,
     confirmed: ConfirmedFile,
     is_published: bool,
+    /// In the last step.
+    is_primary: bool,
     /// For the log.
     last: (Stage, Option<Problem>),
-    /// The last setting for the log that backups fetch, and when it was applied.
-    log_kept: Option<(Option<u64>, Instant)>,
+    known: KnownFile,
+    stops: Stops,
+    /// What the core was told: whether somebody has stopped the primary.
+    is_stopped: bool,
+}
+
+/// What lasts while the database's section of the site does. An upgrade replaces only the [`Installed`].
+struct Section {
+    spec: DatabaseSpec,
+    keeper: Keeper,
+    admission: Admission,
+}
+
+/// Why [`Keeping::keep`] has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    SectionChanged,
+    InstallationChanged,
 }
 
 /// Ends when the database, or this server's copy, leaves the site.
 pub(super) async fn run(context: Context, shared: Shared, name: Name) {
     let confirmed = ConfirmedFile::load(context.data_dir.join(format!("database-{name}.confirmed")));
     let mut keeping = Keeping {
+        known: KnownFile::load(&context.data_dir, &name),
+        stops: Stops::load(&context.run_dir, &name),
+        is_stopped: false,
         context,
         shared,
         name,
         confirmed,
         last: Default::default(),
-        log_kept: None,
         is_published: true,
+        is_primary: false,
     };
-    while let Some((state, spec)) = keeping.spec() {
-        if let Some(bridged) = spec.installation.bridged() {
-            keeping.is_published =
-                Inspected::of(&bridged.container).await.map_or(true, |container| container.publishes_ports());
+    while let Some((_, spec)) = keeping.spec() {
+        let keeper = Keeper::new(crate::base::random::number(), keeping.confirmed.last, Rules::SOUND);
+        let mut section = Section { keeper, admission: Admission::of(&spec), spec };
+        while let Some((state, _)) = keeping.spec().filter(|(_, spec)| *spec == section.spec) {
+            keeping.find_and_keep(&mut section, &state).await;
         }
-        let (me, password) = (&keeping.context.me, &keeping.shared.password);
-        match Installed::find(&spec, state.cluster, *me, password.clone()).await {
-            Ok(installed) => keeping.keep(installed, &spec).await,
-            Err(error) => {
-                let mut seen =
-                    DatabaseSeen::not_found(*me, state.databases.get(&keeping.name), &error.to_string());
-                seen.request.take_if(|_| spec.is_direct && keeping.holder(&state, &spec) == Some(*me));
-                keeping.publish(seen, None).await;
-                sleep(FIND_EVERY).await;
-            }
-        }
+        keeping.tell_of_stop(false).await;
     }
 }
 
@@ -131,40 +149,117 @@ impl Keeping {
         state.database_servers(&self.name).contains(&self.context.me).then_some((state, spec))
     }
 
-    /// Runs until the settings change.
-    async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
-        let mut keeper = Keeper::new(crate::base::random::number(), self.confirmed.last, Rules::SOUND);
-        let (mut is_primary, mut restricted, mut stops) = (false, None, Stops::default());
-        let (hook, mut before) = (self.install_hook(spec).await, None);
-        loop {
+    async fn find_and_keep(&mut self, section: &mut Section, state: &State) {
+        let (me, spec) = (self.context.me, &section.spec);
+        if let Some(bridged) = spec.installation.bridged() {
+            self.is_published =
+                Inspected::of(&bridged.container).await.map_or(true, |container| container.publishes_ports());
+        }
+        let fingerprint = Fingerprint::of(&spec.installation).await;
+        match Installed::find(spec, state.cluster, me, self.shared.password.clone()).await {
+            Ok(mut installed) => {
+                if self.keep(section, &mut installed, fingerprint).await == End::SectionChanged {
+                    self.leave(&mut installed).await;
+                }
+            }
+            Err(error) => {
+                // The container may come back on an empty volume. One that runs is left to the application.
+                let container = spec.installation.bridged().map(|bridged| &bridged.container);
+                let is_missing = match container {
+                    Some(name) => matches!(Inspected::find(name).await, Ok(None)),
+                    None => false,
+                };
+                if is_missing {
+                    section.admission.close();
+                } else {
+                    section.admission.open();
+                }
+                let mut seen =
+                    DatabaseSeen::not_found(me, state.databases.get(&self.name), &error.to_string());
+                seen.request.take_if(|_| spec.is_direct && self.holder(state, spec) == Some(me));
+                self.tell_of_stop(false).await;
+                self.publish(seen, None).await;
+                sleep(FIND_EVERY).await;
+            }
+        }
+    }
+
+    async fn keep(
+        &mut self,
+        section: &mut Section,
+        installed: &mut Installed,
+        mut fingerprint: Fingerprint,
+    ) -> End {
+        let Section { spec, keeper, admission } = section;
+        let (mut counter, mut upkeep) = (Counter::default(), Upkeep::of(&self.name));
+        let (mut before, mut restricted) = (None, None);
+        let hook = self.install_hook(spec).await;
+        let end = loop {
             let mut local = installed.observe().await;
-            local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
-            let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
+            let process =
+                installed.address().map(|(pid, _)| pid).filter(|_| local.server.position().is_some());
+            if fingerprint.has_changed(&spec.installation, process).await {
+                admission.close();
+                break End::InstallationChanged;
+            }
+            let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else {
+                break End::SectionChanged;
+            };
+            let record = state.databases.get(&self.name);
+            let own_record = record.filter(|record| record.primary == self.context.me);
+            let is_primary = own_record.is_some();
+            self.is_primary = is_primary;
+            self.complete(&mut local, &state, spec, &counter);
+            if spec.is_direct {
+                local.is_left_stopped = self.stops.is_left_stopped(&local.server, installed.ending()).await;
+            }
+            self.tell_of_stop(is_primary && local.is_left_stopped).await;
             if *self.shared.is_shutting_down.borrow() {
                 keeper.begin_shutdown();
             }
-            let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, &state, spec, &local);
-            let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
-            let target = record
+
+            let Step { access, seen, action, is_urgent, has_newcomer } =
+                self.decide(keeper, &state, spec, &local);
+            if has_newcomer {
+                let must_close = admission.follow_newcomer(&local);
+                if must_close && spec.is_direct && spec.installation.bridged().is_none() {
+                    upkeep.close_newcomer(installed).await;
+                }
+            } else if is_primary {
+                admission.follow_primary(&local.server);
+            } else {
+                admission.open();
+            }
+            let target = own_record
                 .zip(installed.address())
                 .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
-            is_primary = record.is_some();
             // `block_in_place` wakes another thread, even if there is nothing to store.
             if keeper.confirmed() != self.confirmed.last {
                 block_in_place(|| self.confirmed.store(keeper.confirmed()));
             }
             self.publish(seen.clone(), target).await;
-            let action = stops.filter(spec, is_primary, seen.stage, action).await;
+
+            let subject = match process {
+                Some(pid) if has_newcomer => Some(Subject::Newcomer(pid)),
+                Some(_) | None => (seen.stage == Stage::Primary).then_some(Subject::Primary),
+            };
+            self.remember(&mut counter, subject, installed, record, seen.stage);
             if let Some(hook) = &hook {
                 hook.follow(is_primary, seen.stage, action.as_ref());
             }
-            let usual_pause = if stops.is_restarting(seen.stage) { LOOK_OFTEN } else { LOOK_EVERY };
+            let is_restarting = is_primary && seen.stage != Stage::Primary && self.stops.is_restarting();
+            let usual_pause = if is_restarting { LOOK_OFTEN } else { LOOK_EVERY };
             let pause = if is_urgent || action.is_some() { LOOK_SOON } else { usual_pause };
-            if !matches!(seen.stage, Stage::Primary | Stage::Following) {
-                // A rewind or a new copy drops it.
-                self.log_kept = None;
-            } else if pause == LOOK_EVERY {
-                self.tidy(&mut installed, &state).await;
+            upkeep.follow(installed, seen.stage).await;
+            if pause == LOOK_EVERY {
+                upkeep.tidy(installed, &state, seen.stage).await;
+            }
+            if let Some(Problem::Platform(platform)) = &seen.problem
+                && let Some(old) = upkeep.follow_upgrade(installed, platform).await
+            {
+                self.name_set_aside(old);
+                self.stops.take_action(&Action::Stop);
+                break End::InstallationChanged;
             }
             let is_unchanged = before.as_ref() == Some(&local);
             before = Some(local);
@@ -172,7 +267,7 @@ impl Keeping {
                 && matches!(seen.stage, Stage::Primary | Stage::Following)
                 && self.shared.peers.borrow().values().all(|peer| peer.seen.is_some());
             let may_rest = spec.is_direct && is_idle && pause == LOOK_EVERY;
-            let process = installed.address().filter(|_| may_rest).and_then(|(pid, _)| watch_process(pid));
+            let process = process.filter(|_| may_rest).and_then(watch_process);
             let quarantined = state.quarantined();
             if seen.stage != Stage::Primary || action.is_some() {
                 restricted = None;
@@ -181,8 +276,9 @@ impl Keeping {
             {
                 restricted = Some(quarantined);
             }
-            if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
-                let result = self.act(&mut installed, &action, record, seen).await;
+            if let Some((action, record)) = action.zip(record) {
+                self.stops.take_action(&action);
+                let result = self.act(installed, &action, record, seen).await;
                 keeper.finished(clock::now(), &action, result.map_err(|error| error.to_string()));
             }
             tokio::select! {
@@ -192,16 +288,70 @@ impl Keeping {
                 Ok(()) = self.shared.peers.changed() => {}
                 Ok(()) = self.shared.activity.changed() => {}
             }
-        }
+        };
         if let Some(hook) = hook {
             // Without its marker, it does nothing.
             let _ = hook.remove().await;
         }
+        end
+    }
+
+    /// Adds what the database's driver does not know.
+    fn complete(&self, local: &mut Local, state: &State, spec: &DatabaseSpec, counter: &Counter) {
+        let record = state.databases.get(&self.name);
+        local.is_port_taken = self.shared.activity.borrow().taken.contains(&spec.port);
+        local.has_held_database = record.is_some_and(|record| self.known.has_held(record));
+        local.newcomer = counter.newcomer();
+        // A newcomer that cannot become the primary must take no write.
+        if let Some(newcomer) = &mut local.newcomer
+            && !state.accepts_new_database_on(self.context.me)
+        {
+            newcomer.content = Content::Lacking;
+        }
+    }
+
+    /// Notes what tells the database from a later newcomer.
+    fn remember(
+        &mut self,
+        counter: &mut Counter,
+        subject: Option<Subject>,
+        installed: &Installed,
+        record: Option<&Record>,
+        stage: Stage,
+    ) {
+        if let Some(census) = counter.follow(subject, self.known.known.census.as_ref(), || installed.census())
+        {
+            block_in_place(|| self.known.change(|known| known.census = Some(census)));
+        }
+        if let Some(record) = record.filter(|record| !self.known.has_held(record))
+            && matches!(stage, Stage::Primary | Stage::Following)
+        {
+            block_in_place(|| self.known.change(|known| known.held_since = Some(record.epoch_min)));
+        }
+    }
+
+    fn name_set_aside(&mut self, directory: PathBuf) {
+        tracing::warn!(
+            event = %log_events::DATABASE_PROBLEM, database = %self.name, directory = %directory.display(),
+            "this server's data differs from the primary's, and is kept in this directory until you delete it"
+        );
+        block_in_place(|| self.known.change(|known| known.set_aside = Some(directory)));
+    }
+
+    /// The site waits for a primary that somebody has stopped.
+    async fn tell_of_stop(&mut self, is_stopped: bool) {
+        if std::mem::replace(&mut self.is_stopped, is_stopped) != is_stopped {
+            self.context.publish(Observation::DatabaseStopped { name: self.name.clone(), is_stopped }).await;
+        }
+    }
+
+    /// Undoes what is no longer needed after a change of the site.
+    async fn leave(&mut self, installed: &mut Installed) {
         if self.spec().is_none() {
-            self.keep_log(&mut installed, None).await;
+            upkeep::keep_log(&self.name, installed, None).await;
         }
         let is_removed = !self.context.states.borrow().site.databases.contains_key(&self.name);
-        if is_primary
+        if self.is_primary
             && is_removed
             && let Err(error) = installed.release().await
         {
@@ -221,26 +371,6 @@ impl Keeping {
             );
         }
         Some(hook)
-    }
-
-    /// Lets go of the log and the previous data that are no longer needed.
-    async fn tidy(&mut self, installed: &mut Installed, state: &State) {
-        let ms = state.log_kept_ms(&self.name);
-        if self.log_kept.is_some_and(|(before, at)| before == ms && at.elapsed() < TIDY_EVERY) {
-            return;
-        }
-        self.log_kept = Some((ms, Instant::now()));
-        self.keep_log(installed, ms).await;
-        installed.expire_previous(state.absence.is_some());
-    }
-
-    async fn keep_log(&self, installed: &mut Installed, ms: Option<u64>) {
-        if let Err(error) = installed.keep_log(ms).await {
-            tracing::warn!(
-                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
-                "cannot adjust the replication slot stead_log, which keeps the log for backups"
-            );
-        }
     }
 
     /// The log names the next holder as soon as a move is ordered. Without the relay, the jobs here need the primary until they have ended.
@@ -299,6 +429,15 @@ impl Keeping {
                 }
             }
         };
+        drop(running);
+        // The first copy replaces only what the package has made. After an upgrade of Debian's cluster, the old one is named already.
+        let was_in_use = self.known.known.held_since.is_some() && !installed.is_upgraded();
+        if result.is_ok()
+            && *action == (Action::Copy { keeps_old: true })
+            && let Some(directory) = installed.last_kept().filter(|_| was_in_use)
+        {
+            self.name_set_aside(directory);
+        }
         if result.is_ok() {
             let (database, took_us) = (&self.name, clock::us_since(begun));
             tracing::info!(event = %log_events::DATABASE_CHANGED, %database, took_us, "done: {}", action.as_str());
@@ -307,7 +446,8 @@ impl Keeping {
     }
 
     /// Returns once the relay has the target.
-    async fn publish(&mut self, seen: DatabaseSeen, target: Option<(u64, Target)>) {
+    async fn publish(&mut self, mut seen: DatabaseSeen, target: Option<(u64, Target)>) {
+        seen.set_aside = self.known.set_aside();
         let (database, (stage, problem)) =
             (&self.name, std::mem::replace(&mut self.last, (seen.stage, seen.problem.clone())));
         if stage.as_str() != seen.stage.as_str() {

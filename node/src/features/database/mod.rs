@@ -5,16 +5,21 @@
 //! **Invariant.** The relay has a keeper's decision about access before that keeper acts. After a start of the
 //! agent, the relay keeps its old table until every keeper has decided, so no session is cut.
 
+mod admission;
 mod bypass;
+mod census;
 mod confirmed;
 mod container;
+mod curtain;
 mod directories;
 mod disk;
 mod drain;
 mod engine;
 mod error;
+mod fingerprint;
 mod inputs;
 mod keeping;
+mod known;
 mod mariadb;
 mod password;
 mod peers;
@@ -22,11 +27,13 @@ mod postgres;
 mod previous;
 mod program;
 pub mod relay;
+mod room;
 mod session;
 pub(crate) mod shutdown;
 mod start_hook;
 mod startup;
 mod stops;
+mod upkeep;
 
 pub(crate) use directories::DataDirectories;
 pub(crate) use engine::{dump_command, survey};

@@ -4,7 +4,7 @@
 //! push out the data from before an attack.
 
 use std::ffi::OsStr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use jiff::{SignedDuration, Timestamp};
 use tokio::process::Command;
@@ -13,6 +13,7 @@ use super::program::{self, SLOW};
 use crate::log_events;
 
 const PREFIX: &str = "previous-";
+const KEPT_PREFIX: &str = "replaced-";
 const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Runs in `$SIDE`. `$TEXT` is the first name that is young enough. Only the oldest and the newest are kept.
@@ -32,7 +33,15 @@ done"#;
 
 /// The name for the data that a new copy replaces now. Data that `must_stay` is deleted only by the operator.
 pub(super) fn name(must_stay: bool) -> String {
-    name_at(if must_stay { "replaced-" } else { PREFIX }, Timestamp::now())
+    name_at(if must_stay { KEPT_PREFIX } else { PREFIX }, Timestamp::now())
+}
+
+/// The data that was set aside last, and must stay.
+pub(super) fn last_kept(side: &Path) -> Option<PathBuf> {
+    let entries = std::fs::read_dir(side).ok()?.flatten();
+    let kept =
+        entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(KEPT_PREFIX.as_bytes()));
+    kept.map(|entry| entry.path()).max()
 }
 
 /// Makes `shell` delete the old data in `side`, which is the path as that shell sees it.

@@ -1,11 +1,12 @@
 //! A server that is not the primary: it follows, offers to take over, and repairs its copy.
 //!
-//! **Invariant.** Data that may hold acknowledged commits which the primary lacks is touched only if an operator
-//! has named this server, and is then kept.
+//! **Invariant.** Data that may hold acknowledged commits which the primary lacks is always kept. It gives way to a new copy only
+//! if an operator has named this server, or if it has come after a copy that this server had.
 
 use super::backoff::Backoff;
 use super::local::{Action, Data, Marker, Server, Standby};
 use super::record::{Change, Position, Record};
+use super::replacement::{ABANDONED_AFTER, Continuity};
 use super::seen::{DatabaseSeen, Problem, Stage};
 use super::turn::Turn;
 use crate::marks::Mark;
@@ -40,7 +41,7 @@ impl Following {
         self.stuck.take_if(|(position, _)| position.is_some());
     }
 
-    pub(super) fn step(&mut self, turn: &mut Turn<'_>, record: &Record) {
+    pub(super) fn step(&mut self, turn: &mut Turn<'_>, record: &Record, continuity: &Continuity) {
         let facts = turn.facts;
         let serves = |peer: &&DatabaseSeen| peer.stage == Stage::Primary && peer.revision >= record.epoch;
         let primary = facts.peers.get(&record.primary).filter(serves);
@@ -57,9 +58,14 @@ impl Following {
         let was_stuck = self.stuck.take().filter(|(before, _)| *before == position);
         let (stuck, connected_since) =
             (was_stuck.unwrap_or((position, facts.now)), self.connected_since.take());
+        if continuity.has_forked() {
+            return self.set_aside(turn, primary, Problem::OtherData);
+        }
         let marker = match usable_data(turn, record, timeline) {
             Ok(Some(marker)) => marker,
-            Err(problem) if !record.replace.contains(&facts.me) => return turn.complain(problem),
+            Err(problem) if !record.replace.contains(&facts.me) => {
+                return self.keep_unusable(turn, record, primary, problem);
+            }
             unusable @ (Ok(None) | Err(_)) => {
                 copy_anew(turn, primary, Action::Copy { keeps_old: unusable.is_err() });
                 return;
@@ -104,6 +110,38 @@ impl Following {
         }
         if facts.local.server == Server::Stopped {
             turn.start_if_allowed();
+        }
+    }
+
+    /// No operator has allowed a new copy. A server that had one gets it anyhow.
+    fn keep_unusable(
+        &mut self,
+        turn: &mut Turn<'_>,
+        record: &Record,
+        primary: Option<&DatabaseSeen>,
+        problem: Problem,
+    ) {
+        let local = turn.facts.local;
+        let is_other = matches!(local.data, Data::Present { system_id, .. } if system_id != record.system_id);
+        let is_abandoned = local.newcomer.is_some_and(|newcomer| newcomer.quiet_for >= ABANDONED_AFTER)
+            || (local.server == Server::Stopped && turn.may_start);
+        // Without the relay, the application on a standby reaches the copy, and may have the right to write to it.
+        let was_written_to =
+            turn.facts.is_direct && matches!(&local.server, Server::Standby(standby) if standby.has_own_data);
+        turn.step.has_newcomer = local.has_held_database && is_other;
+        if local.has_held_database && if is_other { is_abandoned } else { was_written_to } {
+            self.set_aside(turn, primary, problem);
+        } else {
+            turn.complain(problem);
+        }
+    }
+
+    fn set_aside(&mut self, turn: &mut Turn<'_>, primary: Option<&DatabaseSeen>, problem: Problem) {
+        let now = turn.facts.now;
+        if self.copies.is_over(now) && copy_anew(turn, primary, Action::Copy { keeps_old: true }) {
+            self.copies.extend(now, COPIES);
+        } else {
+            turn.complain(problem);
         }
     }
 }

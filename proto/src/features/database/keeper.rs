@@ -6,10 +6,10 @@ use super::local::{Action, Awaited, Data, Marker, Server};
 use super::primary::Leading;
 use super::record::{Change, Position, Record, Request};
 use super::relay::Access;
+use super::replacement::{self, Continuity};
 use super::seen::{Problem, Stage};
 use super::spec::Engine;
 use super::turn::{Facts, Step, Turn};
-use crate::id::NodeId;
 use crate::rules::{Rule, Rules};
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
@@ -43,6 +43,7 @@ pub struct Keeper {
     rules: Rules,
     leading: Leading,
     following: Following,
+    continuity: Continuity,
     /// The epoch in which this keeper last asked to be promoted. Each entry allows one promotion.
     offered_in: Option<u64>,
     promotions: Backoff,
@@ -67,6 +68,7 @@ impl Keeper {
             rules,
             leading: Leading::default(),
             following: Following::default(),
+            continuity: Continuity::default(),
             offered_in: None,
             promotions: Backoff::default(),
             read_only_since: None,
@@ -95,7 +97,8 @@ impl Keeper {
         let paused = self.failures.iter().filter(|(_, (pause, _))| !pause.is_over(facts.now));
         let is_off = facts.local.is_being_upgraded && facts.local.server.position().is_none();
         self.upgraded_since = is_off.then(|| self.upgraded_since.unwrap_or(facts.now));
-        let is_left_alone = self.upgraded_since.is_some_and(|since| facts.now.since(since) < UPGRADE_MAX);
+        let is_upgraded = self.upgraded_since.is_some_and(|since| facts.now.since(since) < UPGRADE_MAX);
+        let is_left_alone = is_upgraded || facts.local.is_left_stopped;
         let is_in_service = facts.in_service.contains(&facts.me);
         let mut turn = Turn {
             facts,
@@ -125,6 +128,9 @@ impl Keeper {
         self.has_stopped_it |=
             matches!(action, Action::Stop | Action::Kill | Action::Rewind | Action::Copy { .. });
         self.following.restart_timer();
+        if matches!(action, Action::Copy { .. }) && result.is_ok() {
+            self.continuity.take_new_copy();
+        }
         match result {
             Ok(()) => drop(self.failures.remove(action.as_str())),
             Err(why) => {
@@ -148,11 +154,12 @@ impl Keeper {
             self.keep_primary(turn, record);
         } else if self.is_shutting_down {
             turn.step.seen.stage = Stage::Waiting;
-        } else {
-            self.following.step(turn, record);
+        } else if !facts.local.is_left_stopped {
+            self.following.step(turn, record, &self.continuity);
         }
         if turn.step.seen.problem.is_none()
             && (self.upgraded_since.is_none() || turn.may_start)
+            && !facts.local.is_left_stopped
             && self.hung_since.is_some_and(|since| facts.now.since(since) >= HUNG_MAX)
         {
             turn.act(Action::Kill);
@@ -168,6 +175,7 @@ impl Keeper {
             turn.change = Some(Change::HandOver);
         }
         let Data::Present { system_id, marker, starts_read_only } = local.data else {
+            turn.step.has_newcomer = true;
             return turn.complain(Problem::DataLost);
         };
         // It was chosen as a copy, and has restarted before its promotion. Without a floor, an operator chose it.
@@ -179,8 +187,14 @@ impl Keeper {
             (self.offered_in, turn.change) = (None, Some(Change::GiveBack));
             return;
         }
-        if has_forgotten || system_id != record.system_id || turn.is_below_floor(record) {
+        if has_forgotten {
             return turn.complain(Problem::DataLost);
+        }
+        if system_id != record.system_id {
+            return replacement::judge(turn, record, system_id);
+        }
+        if self.continuity.is_older(turn, record, self.confirmed_in(record)) {
+            return self.keep_older(turn, record);
         }
         turn.step.seen.position = local.server.position();
         match &local.server {
@@ -192,13 +206,37 @@ impl Keeper {
             }
             Server::Standby(standby) => self.resume(turn, record, standby.position),
             Server::Writable(server) => {
+                let restarts_writable = turn.facts.restarts_writable();
+                let has_started = restarts_writable && !self.leading.is_under_way();
+                if has_started && !self.continuity.is_checked(turn, record, server) {
+                    turn.step.seen.stage = Stage::Waiting;
+                    return;
+                }
                 (self.offered_in, turn.change) = (None, None);
-                if marker != Some(Marker::of(record)) || !starts_read_only {
+                if marker != Some(Marker::of(record)) || starts_read_only == restarts_writable {
                     turn.act(Action::Mark(Marker::of(record)));
                 }
                 self.leading.step(turn, record, server);
             }
         }
+    }
+
+    /// The primary's data is its own, but older than it was.
+    fn keep_older(&self, turn: &mut Turn<'_>, record: &Record) {
+        let facts = turn.facts;
+        // Nothing but a person puts older files under a running agent.
+        if facts.is_direct && self.continuity.has_served() {
+            return replacement::judge(turn, record, record.system_id);
+        }
+        if facts.restarts_writable() && matches!(facts.local.server, Server::Writable(_)) {
+            turn.act(Action::Kill);
+        }
+        turn.complain(Problem::DataLost);
+    }
+
+    fn confirmed_in(&self, record: &Record) -> Position {
+        let Confirmed { system_id, epoch, position } = self.confirmed;
+        if (system_id, epoch) == (record.system_id, record.epoch) { position } else { Position::default() }
     }
 
     /// The primary is read-only: it has just been chosen, or it has restarted. A copy is preferred then,
@@ -219,14 +257,10 @@ impl Keeper {
             }
             return;
         }
-        // A copy got more from this primary than it has now. One of an earlier epoch may be ahead by commits that
-        // were never acknowledged.
-        let is_believed = |node: &NodeId| facts.servers.contains(node) && !facts.quarantined.contains(node);
-        let copies = || facts.peers.iter().filter(|(node, _)| is_believed(node)).map(|(_, peer)| peer);
-        if copies().any(|peer| peer.followed == record.epoch && peer.position > Some(position)) {
+        if turn.furthest_copy(record) > Some(position) {
             return turn.complain(Problem::DataLost);
         }
-        let has_offer = copies().any(|peer| peer.offers_takeover(record));
+        let has_offer = turn.believed_copies().any(|peer| peer.offers_takeover(record));
         let waited = self.read_only_since.map_or(Span::ZERO, |since| facts.now.since(since));
         let copies_had_time = waited >= facts.patience.times(if has_offer { 8 } else { 2 });
         // Each offer has shown a position, so none of these copies is ahead.
@@ -239,6 +273,7 @@ impl Keeper {
 
     fn conclude(&mut self, turn: Turn<'_>) -> Step {
         let Facts { me, record, local, quarantined, is_direct, .. } = *turn.facts;
+        self.continuity.follow(&turn);
         if !matches!(turn.step.seen.stage, Stage::Primary | Stage::Switching) {
             self.leading.end();
         }
@@ -255,10 +290,9 @@ impl Keeper {
         let setting = local.unsafe_setting.clone().or(bypass).map(Problem::Setting);
         let Turn { mut step, change, .. } = turn;
         let revision = record.map_or(0, |record| record.revision);
-        if let Some(&Record { system_id, epoch, .. }) = record.filter(|record| record.primary == me) {
-            let before = Some(self.confirmed)
-                .filter(|confirmed| (confirmed.system_id, confirmed.epoch) == (system_id, epoch));
-            step.seen.confirmed = step.seen.confirmed.max(before.unwrap_or_default().position);
+        if let Some(record) = record.filter(|record| record.primary == me) {
+            let Record { system_id, epoch, .. } = *record;
+            step.seen.confirmed = step.seen.confirmed.max(self.confirmed_in(record));
             // An agent that has just started may have an outdated record.
             if step.seen.confirmed != Position::default() {
                 self.confirmed = Confirmed { system_id, epoch, position: step.seen.confirmed };

@@ -1,6 +1,7 @@
 //! The local database server: what a keeper sees of it, and what it can have done.
 
 use super::record::Position;
+use super::replacement::Newcomer;
 use crate::id::NodeId;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -24,6 +25,12 @@ pub struct Local {
     pub bypassing_user: Option<String>,
     /// Whether a package manager is at work. It stops and starts the server by itself.
     pub is_being_upgraded: bool,
+    /// Whether somebody has stopped the server in order, and still has time for his work.
+    pub is_left_stopped: bool,
+    /// Whether this server has been the database's primary or a copy, since the record's `epoch_min`.
+    pub has_held_database: bool,
+    /// Known some time after [`super::Step::has_newcomer`].
+    pub newcomer: Option<Newcomer>,
 }
 
 /// The data directory.
@@ -116,7 +123,7 @@ pub struct Sender {
 /// One operation on the local database server. Each may fail or be interrupted at any point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start read-only.
+    /// Start read-only. A primary that restarts writable, and was stopped in order, starts as it is.
     Start,
     /// End each session between two transactions, and stop writing after the copies have received everything.
     Stop,
@@ -124,7 +131,7 @@ pub enum Action {
     Kill,
     /// Apply stead's settings.
     Configure,
-    /// Store the marker, and make the next start read-only.
+    /// Store the marker, and make the next start read-only, unless this is a primary that restarts writable.
     Mark(Marker),
     /// Store the marker, end all sessions, wait for no copy, and begin a timeline.
     Promote(Marker),

@@ -11,7 +11,8 @@
 //! - DB3. Each change names the revision that it replaces, and each promotion empties the set. So an old primary
 //!   waits for ever for the copy that replaced it.
 //! - DB4. The database always starts read-only, and writes only after a new entry. A crash makes commits visible that no
-//!   copy has, so the application is kept out until then.
+//!   copy has, so the application is kept out until then. Without the relay, PostgreSQL's primary starts writable instead, because a
+//!   recovery would empty its unlogged tables. It admits its copies, and so ends a commit, only once none of them is ahead.
 //! - DB5. A copy that is incomplete, or behind [`Record::floor`], is never promoted.
 //! - DB6. A MariaDB copy confirms commits before it applies them, and forgets those at a restart. It is not promoted
 //!   until it has everything that the primary had afterwards. If it was chosen already, the old primary returns.
@@ -26,6 +27,7 @@ pub(crate) mod planner;
 mod primary;
 mod record;
 pub mod relay;
+mod replacement;
 mod seen;
 pub mod spec;
 mod state;
@@ -37,6 +39,7 @@ pub use keeper::{Confirmed, Keeper};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
 pub use primary::FAILBACK_AFTER;
 pub use record::{Change, Position, Record, Request, Takeover};
+pub use replacement::{CENSUS_ROWS_MAX, Census, Content, Newcomer};
 pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Survey, Verifier};
 pub use turn::{Facts, Step};
 

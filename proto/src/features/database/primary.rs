@@ -69,6 +69,10 @@ impl Leading {
         self.term = None;
     }
 
+    pub(super) const fn is_under_way(&self) -> bool {
+        self.term.is_some()
+    }
+
     pub(super) fn setting_changed(&mut self, now: Instant, is_done: bool) {
         let Some(term) = &mut self.term else { return };
         if let Some(Joining { node, progress: Progress::Setting }) = term.joining {

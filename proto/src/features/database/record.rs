@@ -49,7 +49,7 @@ pub struct Request {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The author's running database becomes the first primary.
+    /// The author's running database becomes the first primary. From the primary itself: it has other data now, and the copies set theirs aside.
     Adopt { system_id: u64 },
     /// The primary waits for `node`, which has replayed everything up to `floor`.
     Grow { node: NodeId, floor: Position },
@@ -98,6 +98,11 @@ impl Record {
             replace: BTreeSet::new(),
             previous: None,
         }
+    }
+
+    /// Whether no request has followed the entry that has begun it. Each request leaves its nonce.
+    pub(super) const fn is_chosen_by_operator(&self) -> bool {
+        self.revision == self.epoch_min && self.nonce == 0
     }
 
     /// The record after the entry at `index`, which holds a request of the node `by`. `None` if it is refused.

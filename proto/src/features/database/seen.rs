@@ -1,6 +1,7 @@
 //! What a server reports about its databases.
 
 use super::record::{Change, Position, Record, Request};
+use crate::codec::versions::is_default;
 use crate::id::{Name, NodeId, PublicKey};
 use crate::roster::Contact;
 use crate::text::bounded_text;
@@ -44,6 +45,9 @@ pub struct DatabaseSeen {
     pub problem: Option<Problem>,
     /// Copies need that of their primary: its version, and for PostgreSQL its architecture and C library.
     pub platform: String,
+    /// The directory of data that this server has set aside for a new copy, until somebody deletes it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set_aside: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,7 +193,9 @@ impl Problem {
                 format!("{database} is not adopted, because its failover needs three voters. Add a witness")
             }
             Self::Platform(primary) => {
-                format!("{node} cannot hold a copy of {database}: it needs {primary}, like the primary")
+                format!(
+                    "{node} cannot hold a copy of {database}: it needs {primary}, like the primary. Install that there, or name the new image in [release] and run `stead sync`"
+                )
             }
             Self::Setting(what) => format!("{database} on {node} is unsafe: {what}"),
             Self::Failed(why) => format!("{database} on {node}: {why}"),

@@ -24,6 +24,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 /// The first mesh version in which the best copy replaces an isolated primary.
 const SALVAGE_SINCE: MeshVersion = MeshVersion(13);
+/// The first mesh version in which a primary's new data becomes the database.
+const REPLACEMENT_SINCE: MeshVersion = MeshVersion(22);
 /// How long after an isolation a synchronous copy has to offer itself, and how long if one of them does not report.
 const SALVAGE_AFTER_MS: [u64; 2] = [30_000, 600_000];
 /// How long a primary in quarantine has for a switchover, which ends no transaction.
@@ -81,6 +83,12 @@ impl State {
             .cloned()
     }
 
+    /// Whether new data in a primary's place on `node` can be an operator's work. A hostile primary could otherwise make its copies useless.
+    #[must_use]
+    pub fn accepts_new_database_on(&self, node: NodeId) -> bool {
+        self.version >= REPLACEMENT_SINCE && self.absence.is_none() && !self.is_quarantined(node)
+    }
+
     /// The record after an entry at `index` with the request of `by`, if that would be accepted.
     pub(crate) fn database_after(
         &self,
@@ -122,6 +130,13 @@ impl State {
             let Change::Adopt { system_id } = request.change else { return None };
             return (self.database_origin(name) == Some(by)).then(|| Record::begin(index, by, system_id));
         };
+        if let Change::Adopt { system_id } = request.change {
+            let is_ordered = self.version >= REPLACEMENT_SINCE && record.is_chosen_by_operator();
+            let is_current = by == record.primary && request.revision == record.revision;
+            let replace = servers.iter().copied().filter(|node| *node != by).collect();
+            let next = Record { replace, nonce: request.nonce, ..Record::begin(index, by, system_id) };
+            return (is_current && (is_ordered || self.accepts_new_database_on(by))).then_some(next);
+        }
         if by != record.primary && self.is_quarantined(by) {
             return None;
         }
@@ -172,6 +187,7 @@ impl State {
         let line = match self.databases.insert(name.clone(), next).map(|before| before.primary) {
             None => IncidentText::DatabaseAdopted { node },
             Some(_) if !is_promotion => return Ok(Outcome::Done),
+            Some(before) if is_forced && before == by => IncidentText::DatabaseAdopted { node },
             Some(before) if is_forced => {
                 IncidentText::DatabaseSalvaged { from: self.name_of(before), to: node }
             }

@@ -1,7 +1,7 @@
 //! One step of a keeper: its inputs and its outputs.
 
 use super::local::{Action, Local, Marker};
-use super::record::{Change, Record};
+use super::record::{Change, Position, Record};
 use super::relay::Access;
 use super::seen::{DatabaseSeen, Problem};
 use super::spec::{Alone, Engine};
@@ -46,6 +46,15 @@ pub struct Step {
     pub action: Option<Action>,
     /// Whether writers are waiting for the next step.
     pub is_urgent: bool,
+    /// Whether other data has taken the database's place, or is about to. Keep the application from it, and look into it.
+    pub has_newcomer: bool,
+}
+
+impl Facts<'_> {
+    /// See rule DB4.
+    pub(super) fn restarts_writable(&self) -> bool {
+        self.is_direct && self.engine == Engine::Postgres
+    }
 }
 
 /// A step under construction.
@@ -90,6 +99,19 @@ impl Turn<'_> {
         if self.may_start {
             self.act(Action::Start);
         }
+    }
+
+    /// The most that a copy claims to have got from the primary of this epoch. One of an earlier epoch may be ahead by commits that
+    /// were never acknowledged.
+    pub(super) fn furthest_copy(&self, record: &Record) -> Option<Position> {
+        let followers = self.believed_copies().filter(|peer| peer.followed == record.epoch);
+        followers.filter_map(|peer| peer.position).max()
+    }
+
+    pub(super) fn believed_copies(&self) -> impl Iterator<Item = &DatabaseSeen> {
+        let facts = self.facts;
+        let is_believed = |node: &NodeId| facts.servers.contains(node) && !facts.quarantined.contains(node);
+        facts.peers.iter().filter(move |(node, _)| is_believed(node)).map(|(_, peer)| peer)
     }
 
     pub(super) fn is_below_floor(&self, record: &Record) -> bool {

@@ -201,6 +201,7 @@ impl MariaDb {
             role_of(self.me),
         );
         let follow = (self.dialect.follow)(dialect::copy_id(self.me), [&host, &port, &role, &self.password]);
+        self.unseal().await?;
         self.query(&follow, QUICK).await?;
         self.configured_at = Some(Instant::now());
         Ok(())
@@ -248,7 +249,12 @@ impl MariaDb {
         let timeline =
             timeline.ok_or_else(|| Error::Refused("the mesh's log is too long for a server_id".into()))?;
         self.query(self.dialect.stop_receiving, QUICK).await?;
-        self.end_sessions(ALL_SESSIONS).await?;
+        self.unseal().await?;
+        // Only a copy has anything left to apply. On any other server, `mariadb-upgrade` or a load may be under way.
+        let was_copy = self.directory.marker().is_some_and(|(marker, _)| marker.primary != self.me);
+        if was_copy || self.applier.is_some() {
+            self.end_sessions(ALL_SESSIONS).await?;
+        }
         self.apply_the_rest().await?;
         self.mark(record).await?;
         let (stop_following, stop_waiting) = (self.dialect.stop_following, self.dialect.stop_waiting);

@@ -149,7 +149,7 @@ impl Directory {
     }
 
     /// The epochs of another mesh mean nothing here.
-    fn marker(&self) -> Option<(Marker, u64)> {
+    pub(super) fn marker(&self) -> Option<(Marker, u64)> {
         let text = read_text(&self.data.join("stead.epoch"))?;
         let mut numbers = text
             .strip_prefix(&self.cluster.to_string())?

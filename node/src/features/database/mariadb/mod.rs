@@ -12,6 +12,7 @@ mod mysql;
 mod own_entries;
 mod scripts;
 mod sql;
+mod upkeep;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -24,7 +25,7 @@ use stead_proto::features::database::{Data, Local, Position, Sender, Server, Sta
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
 use tokio::process::Command;
-use tokio::task::block_in_place;
+use tokio::task::{JoinSet, block_in_place};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
@@ -34,6 +35,7 @@ use super::password::Password;
 use super::program::{QUICK, print};
 use super::session::Session;
 use super::startup::Startup;
+use super::stops::Ending;
 use catch_up::CatchUp;
 use dialect::Dialect;
 use directory::{Directory, LOCAL_LOGIN};
@@ -76,6 +78,8 @@ pub(super) struct MariaDb {
     diverged: Option<(Pid, Instant)>,
     /// The last entry of this server's own in its binary log, if those were found to change data.
     own_data: Option<Position>,
+    /// Has a task once `mariadb-upgrade` was started.
+    upgrading: JoinSet<()>,
     bypass: Bypass,
     startup: Startup,
     /// On a primary: what is known of its copy, and the number of confirmed commits at the last look.
@@ -119,6 +123,7 @@ impl MariaDb {
             configured_at: None,
             diverged: None,
             own_data: None,
+            upgrading: JoinSet::new(),
             bypass: Bypass::of(spec),
             startup: Startup::default(),
             sender: (Sender { flushed: 0, replayed: 0 }, 0),
@@ -131,6 +136,13 @@ impl MariaDb {
 
     pub(super) const fn address(&self) -> Option<(Pid, u16)> {
         self.address
+    }
+
+    pub(super) async fn ending(&self) -> Ending {
+        match &self.directory.container {
+            Some(container) => Ending::of_container(&container.name).await,
+            None => Ending::of_unit(self.dialect.unit).await,
+        }
     }
 
     pub(super) async fn observe(&mut self) -> Local {

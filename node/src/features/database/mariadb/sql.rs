@@ -67,6 +67,7 @@ fi"#;
 const BEGIN: &str = "
 set sql_log_bin = 0, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400
   /*M!110403 , global slave_connections_needed_for_purge = 0 */;
+set session transaction read write;
 delimiter //
 begin not atomic
   declare continue handler for 1094 begin end;

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use stead_proto::features::database::relay::role_of;
 use stead_proto::features::database::{Action, Awaited, Data, Marker, Record};
 use tokio::process::Command;
 use tokio::task::block_in_place;
@@ -29,11 +28,20 @@ impl Postgres {
             Action::Start => self.start(&inputs.record).await,
             Action::Stop => {
                 self.drain().await;
+                self.send_unlogged_tables().await;
+                if self.is_direct {
+                    // Its next start must leave the copy time to take over. If this fails, that start costs a rewind.
+                    let _ = self.run_soon(scripts::START_READ_ONLY, "").await;
+                }
                 self.stop().await
             }
             Action::Kill => self.kill().await,
             Action::Configure => self.configure().await,
-            Action::Mark(marker) => self.mark(*marker, &[scripts::MARK, scripts::END_GUARD].concat()).await,
+            Action::Mark(marker) => {
+                let restarts_writable = self.is_direct && marker.primary == self.me;
+                let end = if restarts_writable { scripts::RESTART_WRITABLE } else { scripts::END_GUARD };
+                self.mark(*marker, &[scripts::MARK, end].concat()).await
+            }
             Action::Promote(marker) => self.promote(*marker).await,
             Action::Checkpoint => self.query("checkpoint", SLOW).await.map(drop),
             Action::SetSlots { add, keep } => {
@@ -58,6 +66,15 @@ impl Postgres {
         self.query(&sql::keep_log(ms), self.patience).await.map(drop)
     }
 
+    /// Returns whether there was any. The checkpoint deletes it.
+    pub(in crate::features::database) async fn give_up_log(&mut self) -> Result<bool, Error> {
+        let has_dropped = self.query(&sql::give_up_log(), QUICK).await? != "0";
+        if has_dropped {
+            self.query("checkpoint", SLOW).await?;
+        }
+        Ok(has_dropped)
+    }
+
     /// It takes no lock, because a promotion must not wait for it.
     pub(in crate::features::database) fn expiry(&self) -> (&Path, Command) {
         let [_, side] = self.directory.inner_paths();
@@ -66,6 +83,7 @@ impl Postgres {
 
     pub(in crate::features::database) async fn release(&mut self) -> Result<(), Error> {
         self.query(sql::RELEASE, QUICK).await?;
+        self.reopen().await?;
         self.set_awaited(&Awaited::NOBODY).await?;
         self.run(scripts::RELEASE, "").await?;
         // The slots are in use until the relay has ended.
@@ -84,11 +102,13 @@ impl Postgres {
         self.session = None;
         // The script takes over a second beside a stopped container. A primary that has marked its data needs neither it nor its lock.
         let marker = Some(Marker { epoch: record.epoch, primary: record.primary });
+        // A recovery would empty the unlogged tables, which only a crash may do.
+        let may_write = self.is_direct && self.directory.is_shut_down();
         let is_marked = matches!(
             block_in_place(|| self.directory.inspect())?,
-            Data::Present { starts_read_only: true, marker: found, .. } if found == marker
+            Data::Present { starts_read_only, marker: found, .. } if found == marker && (starts_read_only || may_write)
         );
-        if !is_marked || role_of(record.primary) != self.role {
+        if !is_marked || record.primary != self.me {
             self.run(scripts::START_READ_ONLY, "").await?;
         }
         // Somebody else may have started it since the keeper has looked.
@@ -153,16 +173,19 @@ impl Postgres {
         self.reload("primary_conninfo", &self.conninfo.clone()).await
     }
 
-    /// Visitors may be waiting, and the session's `psql` runs a script sooner than Docker would. If that fails, a second try tells why.
     async fn mark(&mut self, marker: Marker, script: &str) -> Result<(), Error> {
-        let text = self.directory.marker_text(marker);
+        self.run_soon(script, &self.directory.marker_text(marker)).await
+    }
+
+    /// Visitors may be waiting, and the session's `psql` runs a script sooner than Docker would. If that fails, a second try tells why.
+    async fn run_soon(&mut self, script: &str, text: &str) -> Result<(), Error> {
         if self.directory.container.is_some() && self.session.is_some() {
-            let commands = scripts::for_psql(script, &self.directory.inner_paths(), &text);
+            let commands = scripts::for_psql(script, &self.directory.inner_paths(), text);
             if self.query(&commands, QUICK).await.is_ok_and(|answer| answer == scripts::DONE) {
                 return Ok(());
             }
         }
-        self.run(script, &text).await
+        self.run(script, text).await
     }
 
     /// The setting may be the one that was copied from the old primary.

@@ -14,13 +14,18 @@ use stead_proto::features::database::{Data, Marker};
 use stead_proto::id::{ClusterId, NodeId};
 use tokio::process::Command;
 
+use super::clusters::current_unit;
 use crate::features::database::container::{Container, make_directory};
 use crate::features::database::disk::{Processes, read, read_text, without_database};
 use crate::features::database::error::Error;
 use crate::features::database::program::{command_as, print};
 use crate::features::database::startup::Supervisor;
 
-const PACKAGES: &str = "/usr/lib/postgresql";
+pub(super) const PACKAGES: &str = "/usr/lib/postgresql";
+/// Where `pg_control` has its state, after the system identifier and two versions.
+const STATE_AT: usize = 16;
+/// Shut down, shut down in recovery, and shutting down: see `DBState` in PostgreSQL's `pg_control.h`.
+const STATES_OF_SHUTDOWN: [u32; 3] = [1, 2, 3];
 
 pub(super) struct Directory {
     pub(super) data: PathBuf,
@@ -63,7 +68,8 @@ impl Directory {
                 Err(Error::Refused("this is no PostgreSQL".into()))
             }
             (Installation::Unit(unit), None) => {
-                let (version, name) = cluster_of_unit(unit).expect("it was checked");
+                let unit = current_unit(unit);
+                let (version, name) = cluster_of_unit(&unit).expect("it was checked");
                 let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
                 let data = print(Command::new("pg_conftool").args(arguments)).await?;
                 // That user can edit the file that names the data directory.
@@ -104,6 +110,23 @@ impl Directory {
             cluster,
             known: 0.into(),
         })
+    }
+
+    /// Another cluster of the same user.
+    pub(super) fn sibling(&self, data: &Path) -> Result<Self, Error> {
+        Self::at(data, Some(self.owner.0), self.cluster)
+    }
+
+    /// Whether the last server has ended in order, or is doing so.
+    pub(super) fn is_shut_down(&self) -> bool {
+        let control = read(&self.data.join("global/pg_control")).unwrap_or_default();
+        let state = control.get(STATE_AT..).and_then(|rest| rest.first_chunk().copied());
+        state.is_some_and(|state| STATES_OF_SHUTDOWN.contains(&u32::from_ne_bytes(state)))
+    }
+
+    /// Whether `pg_upgrade` has started the server, which nobody else may then use.
+    pub(super) fn is_used_by_upgrade(&self) -> bool {
+        read_text(&self.data.join("postmaster.opts")).is_some_and(|options| options.contains(" \"-b\""))
     }
 
     /// A command of PostgreSQL's user. Outside a container, `programs` has those without a path.
@@ -200,7 +223,7 @@ impl Directory {
 pub(crate) fn programs_of(installation: &Installation) -> PathBuf {
     let version = match installation {
         Installation::Directory { programs, .. } => return programs.into(),
-        Installation::Unit(unit) => cluster_of_unit(unit).map(|(version, _)| version),
+        Installation::Unit(unit) => cluster_of_unit(&current_unit(unit)).map(|(version, _)| version),
         Installation::Container(_) | Installation::Bridged(_) | Installation::MySql => {
             let all = fs::read_dir(PACKAGES).into_iter().flatten().flatten();
             all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).max()

@@ -5,6 +5,8 @@
 
 mod actions;
 mod backup;
+pub(super) mod clusters;
+mod databases;
 mod diagnosis;
 mod directory;
 mod scripts;
@@ -20,13 +22,13 @@ use std::time::{Duration, Instant};
 use rustix::process::Pid;
 use stead_proto::features::database::bridge::Network;
 use stead_proto::features::database::relay::{address_for_copies, address_of_sessions, role_of};
-use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation};
+use stead_proto::features::database::spec::{DatabaseSpec, Engine, Installation, cluster_of_unit};
 use stead_proto::features::database::{Data, Local, Server, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
 use stead_proto::site::values::is_plain_path;
 use tokio::process::Command;
-use tokio::task::block_in_place;
+use tokio::task::{JoinSet, block_in_place};
 use tokio::time::timeout;
 
 use super::bypass::Bypass;
@@ -36,6 +38,7 @@ use super::password::Password;
 use super::program::print;
 use super::session::Session;
 use super::startup::Startup;
+use super::stops::Ending;
 use diagnosis::Login;
 pub(crate) use directory::programs_of;
 use directory::{Directory, Postmaster};
@@ -49,7 +52,12 @@ const OPTIONS: &str = "-c search_path=pg_catalog -c statement_timeout=0 -c defau
 pub(super) struct Postgres {
     directory: Directory,
     programs: PathBuf,
+    /// After a major upgrade, it is not the one that site.toml names.
     unit: Option<String>,
+    /// What the operator should then write there.
+    renaming: Option<String>,
+    me: NodeId,
+    is_direct: bool,
     network: Option<Network>,
     platform: String,
     role: String,
@@ -67,6 +75,8 @@ pub(super) struct Postgres {
     login: Login,
     bypass: Bypass,
     startup: Startup,
+    /// Makes tables unlogged again after a move.
+    restoring: JoinSet<Result<(), Error>>,
 }
 
 impl Postgres {
@@ -91,10 +101,19 @@ impl Postgres {
         let conninfo = format!(
             "host={host} port={port} user={role} application_name={role} passfile={passfile} sslmode=disable gssencmode=disable"
         );
+        let named = spec.installation.own_unit();
+        let unit = named.map(clusters::current_unit);
+        let is_newer = |unit: &&str| cluster_of_unit(unit) > named.and_then(cluster_of_unit);
+        let renaming = unit.as_deref().filter(is_newer).map(|unit| {
+            format!("it was upgraded. Write unit = \"{unit}\" into its section of site.toml, and run `stead apply site.toml`")
+        });
         let mut postgres = Self {
             directory,
             programs,
-            unit: if let Installation::Unit(unit) = &spec.installation { Some(unit.clone()) } else { None },
+            unit,
+            renaming,
+            me,
+            is_direct: spec.is_direct,
             network,
             platform: String::new(),
             role,
@@ -108,6 +127,7 @@ impl Postgres {
             login: Login::default(),
             bypass: Bypass::of(spec),
             startup: Startup::default(),
+            restoring: JoinSet::new(),
         };
         postgres.platform = postgres.platform().await?;
         Ok(postgres)
@@ -121,9 +141,20 @@ impl Postgres {
         self.postmaster.as_ref().map(|postmaster| (postmaster.pid, postmaster.port))
     }
 
+    /// Debian's unit does not tell a crash from a stop, and `pg_ctl` needs no unit.
+    pub(super) async fn ending(&self) -> Ending {
+        match &self.directory.container {
+            Some(container) => Ending::of_container(&container.name).await,
+            None if self.directory.is_shut_down() => Ending::InOrder,
+            None => Ending::Unknown,
+        }
+    }
+
     pub(super) async fn observe(&mut self) -> Local {
         let (server, error) = match self.look().await {
-            Ok(server) => (server, self.pause.as_ref().map(|(_, why)| why.clone())),
+            Ok(server) => {
+                (server, self.pause.as_ref().map(|(_, why)| why).or(self.renaming.as_ref()).cloned())
+            }
             Err(Error::Stopped) => {
                 let is_starting =
                     self.startup.seems_under_way(self.directory.supervisor(self.unit.as_deref())).await;
@@ -211,6 +242,9 @@ impl Postgres {
 
     /// Returns a new session, and its answer to `first`.
     async fn connect(&self, postmaster: &Postmaster, first: &str) -> Result<(Session, String), Error> {
+        if self.directory.is_used_by_upgrade() {
+            return Err(Error::Refused("pg_upgrade is at work".into()));
+        }
         if !postmaster.is_ready {
             return Err(Error::Refused("PostgreSQL is starting or stopping".into()));
         }

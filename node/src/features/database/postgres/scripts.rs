@@ -42,6 +42,12 @@ pub(super) const GUARD: &str = r#"touch "$DATA/recovery.signal""#;
 pub(super) const END_GUARD: &str = r#"
 rm -f recovery.signal"#;
 
+/// Comes instead on a primary that restarts writable. A newer cluster that has this port is its successor.
+pub(super) const RESTART_WRITABLE: &str = r#"
+sed -n 4p postmaster.pid > "$SIDE/port"
+rm -f recovery.signal standby.signal
+sync -d ."#;
+
 /// The signal file comes first: without it, a copy with a foreign marker looks as if it was promoted by hand.
 pub(super) const MARK: &str = r#"
 cd "$DATA"

@@ -14,6 +14,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::DATABASE_SERVERS_MAX;
 
 use crate::features::database::password::scram_text;
+use crate::features::database::room::SPARED_BYTES_MAX;
 
 /// A copy that does not exist.
 const NOBODY: &str = "stead_none";
@@ -197,6 +198,15 @@ pub(super) fn keep_log(ms: Option<u64>) -> String {
            from pg_ls_waldir(), pg_control_init() where name ~ '^[0-9A-F]{{24}}$')
          select pg_replication_slot_advance('stead_log', max(lsn)) from files where lsn < (select min(lsn) from files where is_recent)
            having max(lsn) > (select restart_lsn {slot})"
+    )
+}
+
+/// Drops the slots that hold much of the log for nobody, and prints their number. Each is made anew when it is needed.
+pub(super) fn give_up_log() -> String {
+    format!(
+        "select count(pg_drop_replication_slot(slot_name)) from pg_replication_slots
+         where slot_name ~ '^stead_([0-9]+|log)$' and not active and {SPARED_BYTES_MAX} <
+           case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end - restart_lsn"
     )
 }
 
