@@ -280,7 +280,6 @@ impl Mesh {
                 features.placement.take_scan(now, is_deployed);
                 Reaction::NONE
             }
-            Observation::DatabaseStopped { .. } => Reaction::NONE,
             Observation::CronJob(is_running) => {
                 features.placement.has_cron_job = is_running;
                 Reaction::NONE
