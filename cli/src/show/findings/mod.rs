@@ -25,7 +25,7 @@ use crate::features::{
 };
 use crate::json::{Finding, Mesh};
 
-const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 25] = [
+const SOURCES: [fn(&Facts<'_>) -> Vec<Finding>; 26] = [
     endpoints::findings,
     servers::findings,
     floods::findings,
