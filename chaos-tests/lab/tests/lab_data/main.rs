@@ -7,4 +7,5 @@ mod backups;
 mod databases;
 mod files;
 mod mariadb;
+mod replaced_databases;
 mod slow_starts;

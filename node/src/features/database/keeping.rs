@@ -213,7 +213,7 @@ impl Keeping {
             if spec.is_direct {
                 local.is_left_stopped = self.stops.is_left_stopped(&local.server, installed.ending()).await;
             }
-            self.tell_of_stop(is_primary && local.is_left_stopped).await;
+            self.tell_of_stop(is_primary && self.stops.is_work()).await;
             if *self.shared.is_shutting_down.borrow() {
                 keeper.begin_shutdown();
             }

@@ -29,6 +29,8 @@ const UPGRADE_PROGRAMS: [&str; 2] = ["pg_upgrade", "pg_upgradeclust"];
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// A longer stop is no restart.
 const RESTART_MAX: Duration = Duration::from_secs(60);
+/// A container that runs on for longer without its server needs a restart.
+const DECIDES_WITHIN: Duration = Duration::from_secs(10);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const RUNNING: &str = "running";
 const STOPPED: &str = "stopped";
@@ -40,6 +42,8 @@ pub(super) enum Ending {
     Crash,
     /// Its container is new, and has never run.
     Created,
+    /// Its container or unit is still there. It ends a moment after the server, and only then tells why.
+    Undecided,
     /// Its files show no orderly stop. They may also be half restored.
     Unknown,
 }
@@ -60,8 +64,9 @@ pub(super) struct Stops {
     state: State,
     answered_at: Option<Instant>,
     worked_at: Option<Instant>,
-    /// The last verdict about a database that does not answer, and its time.
-    verdict: Option<(bool, Instant)>,
+    /// When it was last found stopped in order, and within its time.
+    left_at: Option<Instant>,
+    undecided_since: Option<Instant>,
 }
 
 impl Ending {
@@ -71,6 +76,7 @@ impl Ending {
             Ok(Some(container)) => match container.status() {
                 "exited" | "removing" | "paused" => Self::InOrder,
                 "created" => Self::Created,
+                "running" => Self::Undecided,
                 _ => Self::Unknown,
             },
             Ok(None) => Self::InOrder,
@@ -84,6 +90,7 @@ impl Ending {
         match Unit::of(name, Freshness::New).await.as_ref().map(Unit::state) {
             Ok("inactive" | "deactivating") => Self::InOrder,
             Ok("failed") => Self::Crash,
+            Ok("active") => Self::Undecided,
             Ok(_) | Err(_) => Self::Unknown,
         }
     }
@@ -98,12 +105,17 @@ impl Stops {
             (Ok(STOPPED), Ok(at)) => State::Stopped { at },
             _ => State::Ours,
         };
-        Self { file, state, answered_at: None, worked_at: None, verdict: None }
+        Self { file, state, answered_at: None, worked_at: None, left_at: None, undecided_since: None }
     }
 
     /// Whether visitors probably wait for the database to come back.
     pub(super) fn is_restarting(&self) -> bool {
         self.state != State::Ours && self.answered_at.is_some_and(|at| at.elapsed() < RESTART_MAX)
+    }
+
+    /// Whether the last look has found somebody's work, for which the site should wait.
+    pub(super) const fn is_work(&self) -> bool {
+        self.left_at.is_some()
     }
 
     /// Call it before each action.
@@ -124,20 +136,23 @@ impl Stops {
         if server.position().is_some() {
             self.change(State::Running);
             self.answered_at = Some(Instant::now());
-            self.verdict = None;
+            self.left_at = None;
+            self.undecided_since = None;
             return false;
         }
         if self.state == State::Ours {
             return false;
         }
-        if let Some((true, at)) = self.verdict
-            && at.elapsed() < ASK_EVERY
-        {
+        if self.left_at.is_some_and(|at| at.elapsed() < ASK_EVERY) {
             return true;
         }
-        let is_left = self.judge(ending.await);
-        self.verdict = Some((is_left, Instant::now()));
-        is_left
+        let ending = ending.await;
+        self.left_at = self.judge(ending).then(Instant::now);
+        if ending == Ending::Undecided && *server == Server::Stopped {
+            let since = self.undecided_since.get_or_insert_with(Instant::now);
+            return self.left_at.is_some() || since.elapsed() < DECIDES_WITHIN;
+        }
+        self.left_at.is_some()
     }
 
     fn judge(&mut self, ending: Ending) -> bool {
@@ -145,7 +160,7 @@ impl Stops {
             Ending::InOrder if self.state == State::Running => {
                 self.change(State::Stopped { at: SystemTime::now() })
             }
-            Ending::InOrder | Ending::Unknown => {}
+            Ending::InOrder | Ending::Undecided | Ending::Unknown => {}
             Ending::Crash => self.change(State::Running),
             Ending::Created => return self.is_about_to_be_started(),
         }
@@ -168,6 +183,7 @@ impl Stops {
             return;
         }
         self.worked_at = None;
+        self.left_at = None;
         // Without the file, the next agent starts the database.
         let _ = match state {
             State::Ours => fs::remove_file(&self.file),
@@ -199,7 +215,7 @@ mod tests {
     }
 
     async fn is_left(stops: &mut Stops, ending: Ending) -> bool {
-        stops.verdict = None;
+        stops.left_at = None;
         stops.is_left_stopped(&Server::Stopped, async { ending }).await
     }
 
@@ -209,6 +225,16 @@ mod tests {
         {
             let run_dir = tempfile::tempdir().unwrap();
             assert_eq!(is_left(&mut running(run_dir.path()).await, ending).await, expected, "{ending:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_container_that_outlives_its_server_is_not_started_before_it_has_told_why() {
+        for (ending, expected) in [(Ending::InOrder, true), (Ending::Crash, false)] {
+            let run_dir = tempfile::tempdir().unwrap();
+            let mut stops = running(run_dir.path()).await;
+            assert!(is_left(&mut stops, Ending::Undecided).await && !stops.is_work());
+            assert_eq!([is_left(&mut stops, ending).await, stops.is_work()], [expected; 2], "{ending:?}");
         }
     }
 

@@ -1,0 +1,149 @@
+//! Real databases without the relay: what an operator may stop, restart, restore and replace. Also the room for their logs.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use stead_lab::lab::database::{APPLICATION, DatabaseLab, Disks};
+use stead_proto::features::database::spec::{Alone, Engine};
+use stead_proto::features::placement::spec::Patience;
+use stead_proto::id::Name;
+use stead_test_attribute::needs;
+
+use crate::databases::{PROGRAM, run, run_with};
+
+const LACKS_ROWS: &str = "lacks the site's rows";
+
+#[needs(root, "pg_lsclusters")]
+#[test]
+fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
+    run(|lab| {
+        remove_the_relay(lab)?;
+        let signal = "test ! -e \"$PGDATA/standby.signal\"";
+        lab.until("the primary would start writable", |lab| lab.server(0)?.shell(signal).map(Some))?;
+        lab.sql(0, "insert into entries select 1, generate_series(1, 50)")?;
+        lab.sql(0, "create unlogged table baskets as select generate_series(1, 50)")?;
+
+        // The copy takes long enough for an agent to start the server, which would fail the last command.
+        let cold_backup =
+            "pg_ctl stop; cp -a \"$PGDATA\" \"$PGDATA.cold\"; sleep 5; pg_ctl start --log /dev/null";
+        lab.server(0)?.shell(cold_backup)?;
+        lab.sql(0, "insert into entries values (2, 1)")?;
+        ensure!(lab.sql(0, "select count(*) from baskets")? == "50");
+        ensure!(lab.until_protected()? == [0, 1]);
+
+        let restore =
+            "pg_ctl stop; rm -r \"$PGDATA\"; mv \"$PGDATA.cold\" \"$PGDATA\"; pg_ctl start --log /dev/null";
+        let before = lab.record()?.1.epoch_min;
+        lab.server(0)?.shell(restore)?;
+        until_adopted_after(lab, before)?;
+        ensure!(lab.sql(1, "select count(*) from entries")? == "50");
+
+        let before = lab.record()?.1.epoch_min;
+        lab.server(0)?.shell(
+            r#"pg_dump --data-only --table entries > "$PGDATA.sql"; pg_ctl stop; mv "$PGDATA" "$PGDATA.old"
+               initdb --no-sync --wal-segsize=1 --auth-local=peer --auth-host=scram-sha-256 "$PGDATA"
+               cp "$PGDATA.old/postgresql.conf" "$PGDATA"; pg_ctl start --log /dev/null
+               psql -c "create role shop login password 'secret'; create table entries (client int, number int); alter table entries owner to shop""#,
+        )?;
+        lab.until_status_says(LACKS_ROWS)?;
+        let write = format!("psql '{APPLICATION} port=5432' -c 'insert into entries values (3, 1)'");
+        ensure!(lab.server(0)?.shell(&write).is_err(), "the empty database has taken a write");
+        lab.server(0)?.shell("psql -q < \"$PGDATA.sql\"")?;
+        until_adopted_after(lab, before)?;
+        lab.server(0)?.shell(&write)?;
+        lab.until("the copy has all rows", |lab| {
+            Ok((lab.sql(1, "select count(*) from entries")? == "51").then_some(()))
+        })?;
+        ensure!(lab.server(1)?.shell("ls -d \"$PGDATA\".stead/replaced-* | wc -l")? == "2");
+        let doctor = lab.stead("doctor").unwrap_or_else(|error| error.to_string());
+        ensure!(doctor.contains("b keeps data of main"), "{doctor}");
+        Ok(())
+    });
+}
+
+#[needs(root, "mariadbd")]
+#[test]
+fn a_reloaded_mariadb_becomes_the_primary_and_no_administrator_writes_to_its_copy() {
+    run_with(Engine::MariaDb, |lab| {
+        lab.sql(0, "insert into entries (client, number) select 1, seq from seq_1_to_50")?;
+        remove_the_relay(lab)?;
+        let before = lab.record()?.1.epoch_min;
+        lab.server(0)?.shell_as(
+            "root",
+            r#"mariadb-dump -u root --databases shop > /run/log/dump.sql
+               mariadb-install-db --user=mysql --datadir="$PGDATA.new" --skip-test-db --skip-log-bin --read-only=0 --auth-root-socket-user=mysql
+               mv "$PGDATA" "$PGDATA.old"; /run/bin/systemctl stop; mv "$PGDATA.new" "$PGDATA"; /run/bin/systemctl restart"#,
+        )?;
+        lab.until_status_says(LACKS_ROWS)?;
+        lab.server(0)?.shell_as("root", "mariadb -u root < /run/log/dump.sql")?;
+        until_adopted_after(lab, before)?;
+        ensure!(lab.sql(1, "select count(*) from entries")? == "50");
+
+        lab.until("the copy is sealed", |lab| {
+            Ok((lab.sql(1, "select @@tx_read_only")? == "1").then_some(()))
+        })?;
+        ensure!(lab.sql(1, "insert into entries values (2, 1)").is_err(), "the copy has taken a write");
+        lab.sql(0, "insert into entries values (2, 2)")?;
+        lab.move_to(1)?;
+        lab.sql(1, "insert into entries values (2, 3)")?;
+        ensure!(lab.sql(1, "select count(*) from entries")? == "52");
+        Ok(())
+    });
+}
+
+#[needs(root, "pg_lsclusters")]
+#[test]
+fn postgresql_gives_up_the_log_for_a_lost_copy_before_its_disk_is_full() {
+    let write = "select count(pg_logical_emit_message(true, 'test', repeat('x', 1000000))) from generate_series(1, 80)";
+    loses_copy_and_room(Engine::Postgres, write, "select count(*) = 0 from pg_replication_slots", "t");
+}
+
+#[needs(root, "mariadbd")]
+#[test]
+fn mariadb_gives_up_its_binary_log_before_its_disk_is_full() {
+    let write = "create table large as select repeat('x', 1000000) as x from seq_1_to_80; drop table large";
+    let first_log = "select load_file(concat(@@datadir, 'stead-bin.index')) not like '%000001%'";
+    loses_copy_and_room(Engine::MariaDb, write, first_log, "1");
+}
+
+/// After `write` and a loss of room, `question` must get the `answer`. The copy then returns.
+fn loses_copy_and_room(engine: Engine, write: &str, question: &str, answer: &str) {
+    let test = |mut lab: DatabaseLab| {
+        lab.apply(Alone::Write)?;
+        let [primary, copy] = lab.until_protected()?;
+        lab.server(copy)?.kill()?;
+        lab.sql(primary, write)?;
+        ensure!(lab.sql(primary, question)? != answer, "the log was given up although there is room");
+        let fill =
+            "fallocate -l $(($(df --output=avail /run/database | tail -n 1) - 150000))K /run/database/filler";
+        lab.server(primary)?.shell_as("root", fill)?;
+        lab.until("the log is given up", |lab| Ok((lab.sql(primary, question)? == answer).then_some(())))?;
+        lab.server(copy)?.boot()?;
+        lab.until_protected()?;
+        lab.end()
+    };
+    let result = DatabaseLab::begin(Path::new(PROGRAM), engine, Disks::Own).and_then(test);
+    assert!(result.is_ok(), "{result:?}");
+}
+
+/// Leaves the site and the primary on a, which waits for any fault of this test.
+fn remove_the_relay(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    lab.apply(Alone::Write)?;
+    lab.move_to(0)?;
+    let www: Name = "www".parse()?;
+    lab.until("the site is changed", |lab| {
+        let changed = lab.mesh.change_site(|site| {
+            site.placement.entry(www.clone()).or_default().patience = Some(Patience::Ms(300_000));
+            site.databases.values_mut().for_each(|spec| spec.is_direct = true);
+        });
+        changed.map(Some)
+    })?;
+    ensure!(lab.until_protected()? == [0, 1]);
+    Ok(())
+}
+
+fn until_adopted_after(lab: &mut DatabaseLab, epoch: u64) -> anyhow::Result<()> {
+    lab.until("the new data is the primary", |lab| Ok((lab.record()?.1.epoch_min > epoch).then_some(())))?;
+    ensure!(lab.until_protected()? == [0, 1]);
+    Ok(())
+}
