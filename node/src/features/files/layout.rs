@@ -88,6 +88,9 @@ pub(super) struct Layout {
     vanished: Paths,
     #[serde(skip)]
     pub(super) is_stored: bool,
+    /// Whether this server has made a version that is not stored.
+    #[serde(skip)]
+    pub(super) has_own_news: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -179,6 +182,7 @@ impl Layout {
             let content = found.shape.as_ref().map(Shape::as_content);
             let earlier = before.as_ref().map(Item::entry);
             if let Some(entry) = Entry::changed(earlier.as_ref(), content, observer.me, observer.unix_ms) {
+                self.has_own_news = true;
                 place.item =
                     Some(Item { version: entry.version, shape: found.shape.clone(), modified_unix_ms: None });
             }
@@ -280,6 +284,7 @@ impl Layout {
         place.shape = shape;
         if is_done {
             self.pending.remove(path);
+            self.untimed.insert(path.clone());
         }
     }
 

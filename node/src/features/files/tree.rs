@@ -265,17 +265,15 @@ impl Tree {
         });
     }
 
-    pub(super) fn set_time_of_file(&self, path: &FilePath, unix_ms: u64) -> io::Result<()> {
-        let file = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
-        match self.as_owner(|| file.set_modified(time_of(unix_ms))) {
-            // Only a file's own user may do that. One with a single name is nowhere else, and the owner could replace it anyhow.
-            Err(error)
-                if error.kind() == io::ErrorKind::PermissionDenied && file.metadata()?.nlink() == 1 =>
-            {
-                file.set_modified(time_of(unix_ms))
-            }
-            result => result,
+    /// Returns `false`, and does nothing, if the file is gone or has other names: those would get the time too.
+    pub(super) fn set_time_of_file(&self, path: &FilePath, unix_ms: u64) -> io::Result<bool> {
+        let Some(file) = self.read(path)? else { return Ok(false) };
+        if file.metadata()?.nlink() > 1 {
+            return Ok(false);
         }
+        // This needs the agent's rights if the file is another user's. It is nowhere else, and the owner could replace it anyhow.
+        file.set_modified(time_of(unix_ms))?;
+        Ok(true)
     }
 
     /// The copy has the user and the group of the top directory. Those who can use this one only by others get the rights that they have there.

@@ -1,8 +1,7 @@
-//! The peers' changes that this server has begun to take since its index was stored.
+//! The changes that this server has found, or has begun to take from a peer, since its index was stored.
 //!
-//! The index is large, and is stored only now and then. After a crash, a file that had arrived since would look like this server's own
-//! change, and a very recent one: it would win against what the writer has done to that file meanwhile. So each change is written to
-//! a log before it is taken, and the first scan recognizes it.
+//! The index is large, and is stored only now and then. After a crash, each such file would look like a new change of this server, and
+//! conflict with what another has done to it meanwhile. So each change is written to a log, and the first scan recognizes it.
 //!
 //! **Invariant.** An entry of the log counts only if the file is exactly as it says.
 

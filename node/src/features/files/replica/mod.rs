@@ -74,6 +74,8 @@ struct Inner {
     /// The directory, and the time up to which the index has all its changes. `None` while it is not usable.
     scanned: Option<(Arc<Tree>, Instant)>,
     last_scan_at: Option<Instant>,
+    /// The own changes up to this sequence are in the log of arrivals, or in the stored index.
+    logged_until: u64,
     layout: Layout,
     /// At the last scan.
     was_holder: bool,
@@ -119,7 +121,9 @@ impl Replica {
         index.sequence = index.sequence.max(layout.last_sequence());
         let arrivals = Arrivals::new(&home);
         let run = crate::base::random::number();
-        let inner = Inner { index, run, layout, interrupted: arrivals.read(), ..Inner::default() };
+        let logged_until = index.sequence;
+        let inner =
+            Inner { index, run, layout, logged_until, interrupted: arrivals.read(), ..Inner::default() };
         Self {
             me,
             path: path.into(),
@@ -340,10 +344,11 @@ impl Replica {
             (Merge::Note(next), known) => {
                 self.inner_mut().index.put(path, next.clone(), known.and_then(|known| known.stamp));
             }
-            (Merge::Take(next), Some(known)) if is_touch(Some(&known.entry), next) => {
-                self.touch(&tree, path, next)?;
-            }
-            (Merge::Take(next) | Merge::TakeBeside(next), _) => {
+            (Merge::Take(next) | Merge::TakeBeside(next), known) => {
+                let own = known.map(|known| known.entry);
+                if is_touch(own.as_ref(), next) && self.touch(&tree, path, next)? {
+                    return Ok(Merged::Done);
+                }
                 return self.replace(&tree, &Change { from, path, entry, merge: &merge, next }, batch, read);
             }
         }
@@ -360,16 +365,17 @@ impl Replica {
         Ok(entry.merge(own.as_ref(), clock::unix_ms()))
     }
 
-    /// Gives a file the time of a peer's. Nothing travels, and nothing goes to the trash.
-    fn touch(&self, tree: &Tree, path: &FilePath, next: &Entry) -> io::Result<()> {
-        if let Some(content) = next.content {
-            tree.set_time_of_file(path, content.modified_unix_ms)?;
+    /// Gives a file the time of a peer's. Nothing travels, and nothing goes to the trash. Returns `false` if it must be replaced instead.
+    fn touch(&self, tree: &Tree, path: &FilePath, next: &Entry) -> io::Result<bool> {
+        let Some(content) = next.content else { return Ok(false) };
+        if !tree.set_time_of_file(path, content.modified_unix_ms)? {
+            return Ok(false);
         }
         // Without a stamp, the next scan reads the file: the application may have written to it just now.
         let inner = &mut *self.inner_mut();
         inner.installed.remove(path);
         inner.index.put(path, next.clone(), None);
-        Ok(())
+        Ok(true)
     }
 
     /// Replaces or deletes a file. The old one is in the trash before it is touched.

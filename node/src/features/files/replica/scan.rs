@@ -72,6 +72,12 @@ impl Replica {
             *watcher = Watcher::default();
         }
         let (scan, tree) = scanned.inspect_err(|_| self.inner_mut().scanned = None)?;
+        self.note_scan(tree, &scan, begun);
+        self.log_own_changes();
+        Ok(scan)
+    }
+
+    fn note_scan(&self, tree: Tree, scan: &Scan, begun: Instant) {
         let inner = &mut *self.inner_mut();
         // The peers do not hear of a deletion before a second scan has found it.
         let complete_at = if scan.waits {
@@ -83,7 +89,21 @@ impl Replica {
         };
         inner.scanned = Some((tree.into(), complete_at.unwrap_or(begun)));
         inner.last_scan_at = Some(begun);
-        Ok(scan)
+    }
+
+    /// So that they are recognized after a crash. Of very many, only the first are logged: the index is stored soon.
+    fn log_own_changes(&self) {
+        let end = self.end().sequence;
+        let since = std::mem::replace(&mut self.inner_mut().logged_until, end);
+        let (changes, _) = self.inner().index.changes(since);
+        let own = changes.iter().filter(|(_, entry)| entry.author() == Some(self.me));
+        let mut logged = self.arrivals().log(own.map(|(path, entry)| (path, entry)));
+        if self.inner().layout.has_own_news {
+            logged = logged.and(self.store_layout());
+        }
+        if let Err(error) = logged {
+            tracing::debug!(%error, "cannot log this server's changes");
+        }
     }
 
     /// Whether the next scan has to look at everything.
@@ -97,12 +117,15 @@ impl Replica {
         let watcher = &mut *self.watcher();
         let (finished, sequence) = (watcher.take_finished(), self.inner().index.sequence);
         let Some(tree) = self.tree().ok().filter(|_| !finished.is_empty()) else { return false };
-        let files = tree.walk(Some(&finished), watcher).files;
+        let walk = tree.walk(Some(&finished), watcher);
+        self.glance_at_layout(&tree, &walk);
+        let files = walk.files;
         let added = self.unknown(&files);
         if self.inner().files + added <= FILES_MAX {
             self.inner_mut().files += added;
             let changed = self.changed(&files);
             self.examine(&tree, changed, &mut Lost::new());
+            self.log_own_changes();
         }
         self.inner().index.sequence != sequence
     }
@@ -156,7 +179,9 @@ impl Replica {
     fn recognize_arrivals(&self, tree: &Tree) {
         let interrupted = std::mem::take(&mut self.inner_mut().interrupted);
         for (path, entries) in interrupted {
-            self.inner_mut().layout.prepare_for(&path);
+            if entries.iter().any(|entry| entry.author() != Some(self.me)) {
+                self.inner_mut().layout.prepare_for(&path);
+            }
             let found = match self.look(tree, &path) {
                 Ok(Found::File(content, _)) => Some(content),
                 Ok(Found::Nothing) => None,
@@ -315,6 +340,7 @@ impl Replica {
 
     fn examine_as_owner(&self, tree: &Tree, paths: Vec<FilePath>, lost: &mut Lost) -> Option<String> {
         let (is_new, mut failure) = (self.inner().index.files.is_empty(), None);
+        let is_first_scan = self.inner().last_scan_at.is_none() && !is_new;
         for path in paths {
             let before = self.known(&path).and_then(|known| known.entry.content);
             match self.look(tree, &path) {
@@ -330,6 +356,10 @@ impl Replica {
                     if is_new && now.modified_unix_ms.saturating_add(OLD_AFTER_MS) < clock::unix_ms() =>
                 {
                     self.record(&path, Some(now), stamp, now.modified_unix_ms);
+                }
+                // What was written just before a power cut must not win against all that the next holder has written since.
+                Ok(Found::File(now, Some(stamp))) if is_first_scan => {
+                    self.record(&path, Some(now), Some(stamp), stamp.changed_unix_ms().min(clock::unix_ms()));
                 }
                 Ok(Found::File(now, stamp)) => self.record(&path, Some(now), stamp, clock::unix_ms()),
                 Ok(Found::Nothing) => {}

@@ -124,6 +124,23 @@ impl Replica {
         failure
     }
 
+    /// Between two scans: the peers must hear of a directory no later than of its files, or they would make it as their own.
+    pub(super) fn glance_at_layout(&self, tree: &Tree, walk: &Walk) {
+        if !self.has_layout() {
+            return;
+        }
+        let observer = self.observer(Removals::Wait);
+        let above_files = walk.files.iter().flat_map(|(path, _)| directories_above(path.as_bytes()));
+        let mut paths = Paths::from_iter(above_files.filter_map(|above| above.to_vec().try_into().ok()));
+        paths.extend(walk.subdirectories.iter().cloned());
+        for path in paths {
+            // The next scan reports a failure.
+            if let Ok(found) = self.find(tree, &path) {
+                self.observe(&path, found, observer);
+            }
+        }
+    }
+
     pub(super) fn store_layout(&self) -> io::Result<()> {
         if self.inner().layout.is_stored || !self.has_layout() {
             return Ok(());
@@ -133,7 +150,9 @@ impl Replica {
         self.inner_mut().layout.forget_removals(clock::unix_ms());
         let bytes = codec::encode(&self.inner().layout, STORED_BYTES_MAX).map_err(io::Error::other)?;
         replace::private_file(&self.home.join(FILE), bytes.as_slice())?;
-        self.inner_mut().layout.is_stored = true;
+        let layout = &mut self.inner_mut().layout;
+        layout.is_stored = true;
+        layout.has_own_news = false;
         Ok(())
     }
 

@@ -217,7 +217,7 @@ fn only_the_first_scan_looks_at_everything_and_the_others_miss_nothing() {
         settle(&mut all);
         assert_eq!(all[0].files(), all[1].files());
     }
-    assert_eq!(all[0].skipped(), 1, "the hard link");
+    assert_eq!(all[0].skipped(), 2, "both names of the hard link");
     fs::remove_file(all[0].path("2027/back/link")).unwrap();
     symlink("1", all[0].path("2027/link")).unwrap();
     assert_eq!([(); 2].map(|()| all[0].skipped()), [1, 1]);

@@ -44,6 +44,7 @@ fn a_session_in_use_survives_the_cleanup_of_a_server_that_was_cut_off() {
 fn a_renamed_directory_leaves_nothing_behind_whichever_server_renames_it() {
     for writer in [0, 1] {
         let mut pair = Pair::new();
+        make_directory(&pair.all[0].path("old"));
         pair.all[0].write("old/deep/page", "text");
         pair.settle();
 
@@ -56,6 +57,20 @@ fn a_renamed_directory_leaves_nothing_behind_whichever_server_renames_it() {
                 .all(|server| !server.path("old").exists() && server.path("new/deep/page").exists())
         );
     }
+}
+
+#[test]
+fn a_directory_that_comes_and_goes_between_two_scans_leaves_nothing_behind() {
+    let mut pair = Pair::new();
+    pair.all[0].write("upload/part", "1");
+    pair.all[0].replica.glance();
+    pair.round(1);
+    assert!(pair.all[1].path("upload/part").exists());
+
+    fs::remove_dir_all(pair.all[0].path("upload")).unwrap();
+    pair.settle();
+
+    assert!(!pair.all[1].path("upload").exists());
 }
 
 #[test]
@@ -84,6 +99,23 @@ fn a_standby_that_crashes_brings_back_no_older_file_and_no_deleted_one() {
     pair.settle();
 
     assert!(pair.all.iter().all(|server| server.files() == [("session".into(), "second".into())].into()));
+}
+
+#[test]
+fn a_holder_that_returns_from_a_power_cut_does_not_replace_what_its_successor_has_written() {
+    let mut pair = Pair::new();
+    pair.all[0].write("session", "before the cut");
+    pair.settle();
+    pair.crash(0);
+
+    pair.holder = 1;
+    pair.all[1].write("session", "after the cut");
+    pair.round(1);
+    pair.settle();
+
+    assert!(
+        pair.all.iter().all(|server| server.files() == [("session".into(), "after the cut".into())].into())
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //!
 //! A crash here ends the agent between two rounds, and loses no write that has reached the kernel.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -42,6 +42,7 @@ struct Random(blake3::OutputReader);
 #[test]
 fn the_other_server_has_the_writers_tree_after_random_changes_moves_and_crashes() {
     let seeds: u32 = if stead_test_needs::is_long_run() { 1_000 } else { 10 };
+    // A long run begins with those that CI does not play.
     for seed in (0..seeds).rev() {
         println!("seed {seed}");
         play(&mut Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof()));
@@ -119,8 +120,7 @@ fn change_once(top: &Path, random: &mut Random, has_linked: &mut bool) -> io::Re
     let directory = random.one_of(&of_kind(fs::Metadata::is_dir)[1..]);
     let edit = |path| File::options().write(true).open(path);
     let time = UNIX_EPOCH + Duration::from_millis(u64::from(random.below(2_000_000_000)) * 1_000 + 1);
-    let operation = random.below(24);
-    match operation {
+    match random.below(24) {
         0..=3 => fs::create_dir(&new)?,
         4..=7 => File::create_new(&new)?.write_all(&random.content())?,
         8 => edit(file?)?.write_all_at(&random.content(), random.size())?,
@@ -154,7 +154,6 @@ fn change_once(top: &Path, random: &mut Random, has_linked: &mut bool) -> io::Re
             fs::set_permissions(directory?, Permissions::from_mode(random.one_of(&[0o700, 0o750, 0o2775])?))?
         }
     }
-    println!("operation {operation}");
     let owner = top.metadata()?;
     for path in entries(top) {
         if path.symlink_metadata()?.uid() != owner.uid() {
@@ -196,9 +195,12 @@ fn tree_of(top: &Path, has_times_of_directories: bool) -> BTreeMap<PathBuf, Seen
 
 #[track_caller]
 fn assert_same(wanted: &BTreeMap<PathBuf, Seen>, found: &BTreeMap<PathBuf, Seen>, when: &str) {
-    for path in wanted.keys().chain(found.keys()) {
-        assert_eq!(found.get(path), wanted.get(path), "{when}: {path:?}");
-    }
+    let paths = BTreeSet::from_iter(wanted.keys().chain(found.keys()));
+    let differing = paths.into_iter().filter(|path| wanted.get(*path) != found.get(*path));
+    let lines = Vec::from_iter(
+        differing.map(|path| format!("{path:?} is {:?}, not {:?}", found.get(path), wanted.get(path))),
+    );
+    assert!(lines.is_empty(), "{when}:\n{}", lines.join("\n"));
 }
 
 impl Pair {
