@@ -73,7 +73,7 @@ fn trouble_of_holder(mesh: &Mesh, endpoint: &Endpoint, holder: &str) -> Option<S
     }
     let mut pages = mesh.pages.iter().filter(|page| page.endpoint == endpoint.name && page.node == holder);
     if let Some(page) = pages.find(|page| matches!(page.state, PageState::Fails | PageState::Unreachable)) {
-        return Some(format!("{} does not work", page.url));
+        return Some(format!("{} {}", page.url, page.problem.as_deref().unwrap_or("does not work")));
     }
     let is_routed = endpoint.routing.as_ref().is_none_or(|routing| routing.state == RoutingState::Active);
     (!is_routed).then(|| "visitors may still be sent to another server".into())
