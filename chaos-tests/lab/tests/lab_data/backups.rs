@@ -58,8 +58,21 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
 
         lab.with_restic(&format!("echo forgotten > {PASSWORD_FILE}"))?;
         fails(lab, "backup run main", "c cannot make backup main: Fatal: wrong password")?;
-        lab.with_restic("restic dump --tag complete latest dump.sql | cmp - /run/backups/main.sql").map(drop)
+        lab.with_restic("restic dump --tag complete latest dump.sql | cmp - /run/backups/main.sql")?;
+
+        lab.write_password(2)?;
+        a_backup_has_the_rows_of_unlogged_tables(lab)
     });
+}
+
+fn a_backup_has_the_rows_of_unlogged_tables(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    lab.sql(0, "create unlogged table baskets as select 'three pears' as content")?;
+    let tables = "select count(*) from pg_class where relname = 'baskets'";
+    lab.until("the copy has the table", |lab| Ok((lab.sql(1, tables)? == "1").then_some(())))?;
+    fails(lab, "backup run main", "b cannot copy backup main to /run/backups/disk")?;
+    let found = lab.with_restic("restic dump --tag complete latest dump.sql | grep -c 'three pears'")?;
+    ensure!(found.trim() == "1", "{found}");
+    Ok(())
 }
 
 #[needs(release_tier, root, "pg_lsclusters", "restic")]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use stead_proto::codec;
 use stead_proto::features::backup::{Fetch, newest};
+use stead_proto::features::database::spec::DatabaseSpec;
 use stead_proto::features::files::standstill::{Age, Standstill};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::state::State;
@@ -35,7 +36,10 @@ impl Source {
         let state = self.context.state();
         let site = &state.site;
         let of = site.backups.get(backup).map(|spec| &spec.of);
-        if let Some(spec) = of.and_then(|of| site.databases.get(of)) {
+        if let Some((name, spec)) = of.and_then(|of| site.databases.get_key_value(of)) {
+            if fetch == Fetch::Dump && Box::pin(self.lacks_rows_of_primary(&state, name, spec)).await {
+                return Err(Error::Refused("only the primary has the rows of its unlogged tables".into()));
+            }
             let command =
                 crate::features::database::dump_command(spec, state.cluster, fetch, SCRIPT_END).await;
             let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
@@ -93,6 +97,17 @@ impl Source {
             result = Box::pin(work) => result,
             () = Box::pin(lost) => Err(Error::SourceLost(self.context.state().name_of(node))),
         }
+    }
+
+    /// PostgreSQL sends no row of an unlogged table to a copy. Without a primary to ask, a dump that lacks those is better than none.
+    async fn lacks_rows_of_primary(&self, state: &State, name: &Name, spec: &DatabaseSpec) -> bool {
+        let Some(primary) = state.databases.get(name).map(|record| record.primary) else { return false };
+        let is_trusted = state.database_servers(name).contains(&primary) && !state.is_quarantined(primary);
+        if primary == self.context.me || !is_trusted || !self.is_reporting(primary).await {
+            return false;
+        }
+        let survey = crate::features::database::survey(&spec.installation, state.cluster).await;
+        survey.is_ok_and(|survey| survey.has_unlogged_tables)
     }
 
     /// That of this server's copy of a directory or a database file, by its own report.
