@@ -104,13 +104,22 @@ impl Unit {
         self.property("ControlGroup")
     }
 
-    /// Whether it has ended well, or has been told to stop, however that has gone.
+    /// Whether it has been told to stop, however that has gone. One that has never run looks the same.
     pub(crate) fn is_stopped_in_order(&self) -> bool {
         match self.state() {
-            "inactive" => true,
+            "inactive" => !self.has_ended_by_itself(),
             "deactivating" | "failed" => self.was_told_to_stop(),
             _ => false,
         }
+    }
+
+    /// systemd calls it a success if a program exits with 0, or gets SIGTERM from anybody. With any other result, only an order makes a
+    /// unit inactive.
+    fn has_ended_by_itself(&self) -> bool {
+        let activated = self.microseconds("ActiveEnterTimestampMonotonic");
+        let exited = self.microseconds("ExecMainExitTimestampMonotonic");
+        let deactivated = self.microseconds("ActiveExitTimestampMonotonic");
+        self.property("Result") == Some("success") && activated < exited && exited <= deactivated
     }
 
     /// After an order, a unit ceases to be active while its program still runs. After a crash, the program ends first.
@@ -165,7 +174,7 @@ impl Unit {
 /// An empty line separates two units.
 async fn show(names: impl IntoIterator<Item = &str>) -> io::Result<String> {
     const PROPERTIES: &str = "--property=LoadState,ActiveState,InvocationID,Unit,After,ControlGroup,Result,ExecMainStatus,\
-        ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,ActiveExitTimestampMonotonic";
+        ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic";
     let words = ["show", PROPERTIES, "--"];
     program::output_of(Command::new("systemctl").args(words).args(names), ANSWER_WITHIN).await
 }
@@ -193,10 +202,11 @@ mod tests {
         }
     }
 
-    /// Its program started at 10.
+    /// Its program started at 10, and it became active at 12.
     fn ended(state: &str, result: &str, status: u8, deactivated: u8, exited: u8) -> Unit {
         Unit(format!(
             "ActiveState={state}\nResult={result}\nExecMainStatus={status}\nExecMainStartTimestampMonotonic=10\n\
+             ActiveEnterTimestampMonotonic=12\n\
              ActiveExitTimestampMonotonic={deactivated}\nExecMainExitTimestampMonotonic={exited}\n"
         ))
     }
@@ -206,6 +216,12 @@ mod tests {
         for (unit, is_stopped) in [
             (ended("inactive", "success", 0, 20, 21), true),
             (ended("deactivating", "success", 0, 20, 0), true),
+            // With `RemainAfterExit`, and in the pause before a restart.
+            (ended("inactive", "success", 0, 20, 11), true),
+            (ended("inactive", "exit-code", 1, 21, 20), true),
+            // It has exited with 0, or somebody has sent it SIGTERM.
+            (ended("inactive", "success", 0, 21, 20), false),
+            (ended("inactive", "success", 15, 21, 20), false),
             (ended("failed", "exit-code", 143, 20, 21), true),
             (ended("failed", "timeout", 9, 20, 90), true),
             (ended("failed", "signal", 9, 21, 20), false),

@@ -153,8 +153,10 @@ impl StartOnce {
         for (unit, found) in units.into_iter().zip(found) {
             let run = match found.state() {
                 _ if found.is_stopped_in_order() => self.after_stop(place, programs, unit),
-                "failed" if programs.is_store(unit) || is_unattended() => Run::Failed,
-                "failed" | "deactivating" => Run::Stopped,
+                "failed" | "inactive" if programs.is_store(unit) => Run::Failed,
+                "failed" if is_unattended() => Run::Failed,
+                // One that has ended well may have done its work.
+                "failed" | "inactive" | "deactivating" => Run::Stopped,
                 _ => self.while_running(place, unit),
             };
             let was_started = self.jobs.contains_key(unit);
