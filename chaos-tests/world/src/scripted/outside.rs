@@ -112,7 +112,12 @@ impl World {
                 match question {
                     Question::Page { path, .. } => assert!(at.port() == 80 && path.starts_with('/')),
                     Question::Certificate { name } => assert!(at.port() == 443 && name == "www.example.org"),
-                    Question::Open => assert!(at.port() != 80),
+                    Question::Open => {
+                        let site = &self.state_at(self.log.len()).site;
+                        assert!(
+                            at.port() != 80 || site.services.values().any(|service| service.job.is_some())
+                        );
+                    }
                 }
                 ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
             }
