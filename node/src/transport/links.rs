@@ -390,6 +390,10 @@ impl Links {
         others.flat_map(|(_, hints)| hints.seen()).chain(state.operators.seen()).collect()
     }
 
+    pub(super) fn operators_at(&self) -> BTreeSet<IpAddr> {
+        self.lock().operators.seen().collect()
+    }
+
     /// Whether a peer might be at this address.
     pub(super) fn may_be_a_peer(&self, ip: IpAddr) -> bool {
         self.lock().hints.values().any(|hints| hints.contains(ip))

@@ -208,6 +208,12 @@ impl Transport {
         self.core.links.others_at(but)
     }
 
+    /// The addresses from which operators have recently connected with their keys.
+    #[must_use]
+    pub fn operators_at(&self) -> BTreeSet<IpAddr> {
+        self.core.links.operators_at()
+    }
+
     /// The total traffic on the live connections with `peer`.
     #[must_use]
     pub fn traffic(&self, peer: NodeId) -> Traffic {

@@ -9,11 +9,8 @@ use stead_proto::codec::versions::MeshVersion;
 use stead_proto::features::integrity::baseline::IntegritySeen;
 use stead_proto::features::restrictions::outside::{Knock, Outside, Reply, Verdict};
 use stead_proto::features::restrictions::ports::{Position, Service};
-use stead_proto::features::restrictions::sources::Family;
 use stead_proto::features::restrictions::{Published, first_server};
 use stead_proto::id::NodeId;
-use stead_proto::outside::Ssh;
-use stead_proto::report::Report;
 use stead_proto::report::inspection::Gap;
 use stead_proto::state::State;
 
@@ -39,8 +36,6 @@ pub(super) struct Round {
     pub(super) peer_addresses: BTreeSet<IpAddr>,
     /// From where operators have used the mesh lately.
     pub(super) operator_addresses: BTreeSet<IpAddr>,
-    /// What the third servers have seen of the others' SSH ports.
-    ssh_knocks: Vec<Vec<Knock>>,
 }
 
 impl Round {
@@ -56,7 +51,7 @@ impl Round {
         peer_addresses.extend(
             others.iter().flat_map(|node| transport.seen_at(*node)).map(|address| address.to_canonical()),
         );
-        let of_operators = transport.others_at(&state.members.keys().copied().collect());
+        let of_operators = transport.operators_at();
         let mut round = Self {
             me,
             first,
@@ -66,7 +61,6 @@ impl Round {
             suspects: state.quarantined(),
             operator_addresses: of_operators.iter().map(IpAddr::to_canonical).collect(),
             peer_addresses,
-            ssh_knocks: Vec::new(),
             state: state.clone(),
         };
         if !is_thorough || state.version < SINCE {
@@ -77,9 +71,6 @@ impl Round {
         for report in status.fresh_reports() {
             if state.integrity_in(report).is_some_and(IntegritySeen::grants_access) {
                 round.suspects.insert(report.from);
-            }
-            if !state.is_server(report.from) && !round.suspects.contains(&report.from) {
-                round.ssh_knocks.push(ssh_knocks(&state, report));
             }
         }
         for node in others {
@@ -173,16 +164,14 @@ impl Round {
             .peers
             .iter()
             .find(|(node, _)| !self.state.is_server(**node) && !self.suspects.contains(node));
-        let of_ports = third.map(|(_, published)| &published.knocks);
-        for knocks in of_ports.into_iter().chain(self.ssh_knocks.first()) {
-            for of_first in knocks.iter().filter(|knock| knock.node == self.first) {
-                let is_own = |knock: &&Knock| {
-                    (knock.node, knock.service, knock.family) == (self.me, of_first.service, of_first.family)
-                };
-                let own = knocks.iter().find(is_own).map(|knock| knock.reply);
-                if of_first.reply == Reply::Accepted || self.admits_third_servers(of_first.service) {
-                    outside.judge(*of_first, own, self.position());
-                }
+        let Some((_, Published { knocks, .. })) = third else { return };
+        for of_first in knocks.iter().filter(|knock| knock.node == self.first) {
+            let is_own = |knock: &&Knock| {
+                (knock.node, knock.service, knock.family) == (self.me, of_first.service, of_first.family)
+            };
+            let own = knocks.iter().find(is_own).map(|knock| knock.reply);
+            if of_first.reply == Reply::Accepted || self.admits_third_servers(of_first.service) {
+                outside.judge(*of_first, own, self.position());
             }
         }
     }
@@ -197,18 +186,4 @@ impl Round {
             .flat_map(|node| self.state.signed_addresses(node))
             .all(|address| rule.admission.sources.contains(address))
     }
-}
-
-fn ssh_knocks(state: &State, report: &Report) -> Vec<Knock> {
-    let mut knocks = Vec::new();
-    for (node, reach) in &report.reach {
-        let reply = match reach.ssh {
-            Some(Ssh::Key(_)) => Reply::Accepted,
-            Some(Ssh::Closed) => Reply::Silent,
-            None => continue,
-        };
-        let families = state.signed_addresses(*node).into_iter().map(Family::of);
-        knocks.extend(families.map(|family| Knock { node: *node, service: Service::Ssh, family, reply }));
-    }
-    knocks
 }

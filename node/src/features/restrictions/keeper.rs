@@ -2,13 +2,11 @@
 //!
 //! **Invariant.** A server keeps refusing what it has learned, whoever is silent or gone.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-use stead_proto::features::restrictions::outside::{Knock, Reply};
-use stead_proto::features::restrictions::ports::{Author, Scope, Service};
+use stead_proto::features::restrictions::ports::{Author, Scope};
 use stead_proto::features::restrictions::sshd::{Logins, drop_in, keeps_password};
 use stead_proto::features::restrictions::{Operator, Order, Origin, Published, Restrictions, first_server};
 use stead_proto::id::Digest;
@@ -18,12 +16,13 @@ use tokio::time::{Instant, sleep};
 
 use super::accounts::Users;
 use super::following::Round;
+use super::knocks::Knocks;
 use super::measuring::{Measuring, Outcome};
 use super::revocations::was_operator_there;
 use super::sshd::{self, DROP_IN, Inputs, View};
 use super::store::{self, DATA_DIR, SCRIPT, Store};
 use super::table::{self, LASTING, Surroundings};
-use super::{Error, json, knocks, operator, orders};
+use super::{Error, json, operator, orders};
 use crate::base::clock;
 use crate::base::config::Config;
 use crate::features::Context;
@@ -37,9 +36,6 @@ use crate::transport::Transport;
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// Between two rounds that also run programs and ask the peers.
 const THOROUGH_EVERY: Duration = Duration::from_secs(12);
-const KNOCK_EVERY: Duration = Duration::from_secs(600);
-/// The same while a port does not answer.
-const KNOCK_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// Limits the work if another program keeps deleting a table.
 const RESTORE_AFTER: Duration = Duration::from_millis(50);
 const OPERATOR_ADDRESSES_MAX: usize = 8;
@@ -63,9 +59,7 @@ pub(crate) struct Keeper {
     unchanged_unix_ms: u64,
     /// Whether this run of the agent has measured them, or has failed to.
     has_measured: bool,
-    knocks: Vec<Knock>,
-    /// When, and for which services of the first server.
-    knocked: Option<(Instant, BTreeSet<Service>)>,
+    knocks: Knocks,
     /// `None` until the first server has answered.
     gaps_of_ports: Option<Vec<Gap>>,
     gaps_of_logins: Vec<Gap>,
@@ -146,8 +140,7 @@ impl Keeper {
             measuring: Measuring::default(),
             unchanged_unix_ms: clock::unix_ms(),
             has_measured: false,
-            knocks: Vec::new(),
-            knocked: None,
+            knocks: Knocks::default(),
             gaps_of_ports: None,
             gaps_of_logins: Vec::new(),
         }
@@ -169,7 +162,9 @@ impl Keeper {
     /// One part that fails keeps no other from its work. Blocks.
     fn take_turn(&mut self, round: &Round) -> Result<(), Error> {
         if !round.state.is_server(round.me) {
-            self.knock(round);
+            if let Some(first) = round.trusted_first() {
+                self.knocks.repeat_due(&round.state, round.me, round.first, &first.restrictions);
+            }
             return Ok(());
         }
         let asked = if round.is_thorough { self.ask_sshd() } else { Ok(()) };
@@ -198,21 +193,6 @@ impl Keeper {
                 .retain(|(name, digest)| digest.is_some() || baseline.items.contains_key(name));
         }
         asked.and(restricted).and(revoked).and(self.save())
-    }
-
-    fn knock(&mut self, round: &Round) {
-        let Some(first) = round.trusted_first().map(|published| &published.restrictions) else { return };
-        let is_doubtful = self.knocks.iter().any(|knock| knock.reply != Reply::Accepted);
-        let pause = if is_doubtful { KNOCK_AGAIN_AFTER } else { KNOCK_EVERY };
-        if self
-            .knocked
-            .as_ref()
-            .is_some_and(|(at, services)| at.elapsed() < pause && *services == first.listening)
-        {
-            return;
-        }
-        self.knocks = knocks::try_servers(&round.state, round.me, round.first, first);
-        self.knocked = Some((Instant::now(), first.listening.clone()));
     }
 
     fn ask_sshd(&mut self) -> Result<(), Error> {
@@ -414,7 +394,7 @@ impl Keeper {
             restrictions,
             accounts: self.store.accounts.clone().filter(|_| is_reference),
             revocations: self.store.revocations.clone(),
-            knocks: self.knocks.clone(),
+            knocks: self.knocks.all(),
         };
         self.published.send_replace(Some(json(&published)));
 

@@ -30,7 +30,10 @@ pub(super) fn of_this_login(users: &Users) -> Operator {
 pub(super) fn of_last_login(root: &Root, users: &Users, peers: &BTreeSet<IpAddr>) -> Operator {
     let logins = of_administrators(root, users, peers);
     let with_key = logins.iter().find(|login| login.key.is_some());
-    with_key.or(logins.first()).cloned().map_or_else(|| without_record(users, "root"), of_login)
+    with_key
+        .or(logins.first())
+        .cloned()
+        .map_or_else(|| without_record(users, &likely_user(root, users)), of_login)
 }
 
 /// The same, if he has logged in with a key after `unix_ms`, and in another way than `known`. Blocks.
@@ -56,6 +59,18 @@ fn of_administrators(root: &Root, users: &Users, peers: &BTreeSet<IpAddr>) -> Ve
 
 fn of_login(Accepted { user, from, key, .. }: Accepted) -> Operator {
     Operator { user, credential: key.map_or(Credential::Password, Credential::Key), addresses: vec![from] }
+}
+
+/// A provider's image gives root's key a command that names the account to use instead.
+fn likely_user(root: &Root, users: &Users) -> String {
+    let mut candidates = users.accounts();
+    candidates.retain(|name, account| {
+        account.keys.values().any(String::is_empty) && users.is_administrator(root, name)
+    });
+    if candidates.contains_key("root") {
+        return "root".into();
+    }
+    candidates.into_keys().next().unwrap_or_else(|| "root".into())
 }
 
 fn without_record(users: &Users, user: &str) -> Operator {

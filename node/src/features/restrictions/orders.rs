@@ -183,10 +183,8 @@ fn try_from_outside(lasting: &mut Lasting, first: IpAddr) -> Result<(), Error> {
     let family = Family::of(first);
     let own =
         Vec::from_iter(network::interfaces()?.iter().flat_map(|interface| interface.addresses_in(family)));
-    let restrictions = &lasting.restrictions;
-    let tried = knocks::worth_trying(restrictions, &own);
-    let replies = knocks::try_all(first, &Vec::from_iter(tried.iter().map(|(_, port)| *port)));
-    for ((service, _), reply) in tried.into_iter().zip(replies) {
+    let services = knocks::worth_trying(&lasting.restrictions, &own);
+    for (service, reply) in knocks::try_all(first, &services, lasting.restrictions.ssh_port) {
         if reply != Reply::Accepted {
             lasting.outside.set(service, family, Verdict::Filtered);
         }

@@ -243,6 +243,10 @@ pub fn drop_in(first: &Logins, own: &Logins, operator: &Operator) -> String {
             let mut settings = needed(user, class.first);
             if user == Some(&operator.user) && (is_unknown || operator.addresses.contains(&class.first)) {
                 settings.spare(operator);
+                // What is left of it would be no stricter than this server's own value.
+                if own.settings(user, class.first).and_then(|own| own.get("permitrootlogin")) != Some("yes") {
+                    settings.0.remove("permitrootlogin");
+                }
             }
             by_settings.entry(settings).or_default().push(*class);
         }
