@@ -9,7 +9,6 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use serde_json::Value;
-use stead_proto::features::placement::WAIT_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::Command;
@@ -19,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::docker_events::Events;
 use super::recent::Freshness;
 use super::units::Unit;
+use super::work;
 use crate::base::program;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub(crate) async fn is_stopped() -> bool {
     if let Some((_, is_stopped)) = last.filter(|(at, _)| at.elapsed() < ANSWER_KEPT_FOR) {
         return is_stopped;
     }
-    let is_recent = |age: Duration| age < Duration::from_millis(WAIT_MAX.as_ms());
+    let is_recent = |age: Duration| age < work::AWAITED_FOR;
     let unit = Unit::of("docker.service", Freshness::New).await;
     let is_stopped =
         unit.is_ok_and(|unit| unit.is_stopped_in_order() && unit.deactivated_for().is_some_and(is_recent));

@@ -4,8 +4,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
+
+use stead_proto::features::placement::WAIT_MAX;
 
 use super::Root;
+
+/// No work is waited for any longer, because it may have been forgotten.
+pub(crate) const AWAITED_FOR: Duration = Duration::from_millis(WAIT_MAX.as_ms());
 
 const TOOLS: [&str; 6] = ["apt", "apt-get", "dpkg", "needrestart", "docker-compose", "certbot"];
 

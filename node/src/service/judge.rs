@@ -11,7 +11,7 @@ use stead_proto::service::{Check, Service};
 use stead_proto::site::answers::{self, Head, Life, Meaning, Page, TOO_MANY_REQUESTS, UNAVAILABLE};
 use stead_proto::site::{EndpointSpec, Site};
 use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::applications::{Applications, Finding};
 use super::find_listener::EndpointPorts;
@@ -23,6 +23,7 @@ use crate::host::stops::{Condition, condition_of};
 const STRAY_ANSWER_KEPT_FOR: Duration = Duration::from_secs(10);
 /// Visitors may use only some of the applications, so each is asked at least so often.
 const UNASKED_FOR_MAX: Duration = Duration::from_secs(60);
+const DOUBT_EVERY: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_RATE_LIMIT: Duration = Duration::from_secs(20);
 /// For so long, a page that has passed for one service passes for another.
 const SHARED_FOR: Duration = Duration::from_secs(3);
@@ -165,8 +166,11 @@ impl Judge {
         }
     }
 
-    pub(super) async fn is_all_alive(&self) -> bool {
-        self.look().await.is_some_and(|finding| finding.life == Life::Alive)
+    /// Ends as soon as an application is not known to live.
+    pub(super) async fn doubt(&self) {
+        while self.look().await.is_some_and(|finding| finding.life == Life::Alive) {
+            sleep(DOUBT_EVERY).await;
+        }
     }
 
     /// The next time, other jobs may listen.
@@ -256,7 +260,7 @@ mod tests {
         });
         let service = Service { timeout_ms: 20_000, ..Service::new("web".parse().unwrap(), check) };
         let (mut judge, fronts) = (Judge { behind, ..Judge::default() }, EndpointPorts::default());
-        let outcome = probe::probe(&service, &fronts, Duration::MAX, &judge).await;
+        let outcome = probe::probe(&service, &fronts, Duration::MAX, judge.doubt()).await;
         let probe::Outcome::Answered(head, _) = outcome else { panic!("{outcome:?}") };
         let judged = judge.judge(&service, &fronts, head).await;
         server.abort();

@@ -5,7 +5,6 @@
 
 use super::dial::{connect, connect_half_open};
 use super::find_listener::{EndpointPorts, Found, find};
-use super::judge::Judge;
 use super::own_requests::{TURN_AWAITED_FOR, Turn};
 use super::passive_check::{Location, is_listened_on};
 use super::{exec, http, job_check, tls};
@@ -30,19 +29,19 @@ const LATE_AFTER_MIN: Duration = Duration::from_secs(1);
 pub(super) enum Outcome {
     /// The application's result, and its location if it was found.
     Found(Probed, Option<Location>),
-    /// An HTTP check has got a status, which [`Judge`] has yet to look at.
+    /// An HTTP check has got a status, which has yet to be judged.
     Answered(Head, Location),
     /// This node could not run the check.
     Inconclusive(String),
 }
 
 /// Probes `service` once. After its turn has come, it takes at most `timeout_ms`, unless the node stalls. `usual` is how long the last
-/// probe took.
+/// probe took. `doubt` ends when the application is not known to live.
 pub(super) async fn probe(
     service: &Service,
     fronts: &EndpointPorts,
     usual: Duration,
-    judge: &Judge,
+    doubt: impl Future<Output = ()>,
 ) -> Outcome {
     let _turn = take_turn(service).await;
     let limit = Duration::from_millis(service.timeout_ms.into());
@@ -60,7 +59,7 @@ pub(super) async fn probe(
         tokio::select! {
             biased;
             result = run(&service.check, fronts) => result,
-            result = repeat(&service.check, fronts, late_after, judge), if may_repeat => result,
+            result = repeat(&service.check, fronts, late_after, doubt), if may_repeat => result,
         }
     };
     let Ok(result) = timeout(limit, answer).await else {
@@ -99,12 +98,10 @@ async fn repeat(
     check: &Check,
     fronts: &EndpointPorts,
     mut pause: Duration,
-    judge: &Judge,
+    doubt: impl Future<Output = ()>,
 ) -> io::Result<Outcome> {
     sleep(pause).await;
-    while judge.is_all_alive().await {
-        sleep(LATE_AFTER_MIN).await;
-    }
+    doubt.await;
     loop {
         if let Ok(result) = timeout(pause, run(check, fronts)).await {
             return result;
@@ -234,8 +231,8 @@ mod tests {
                     () = answer_the_next => {}
                 }
             };
-            let (fronts, judge) = (EndpointPorts::default(), Judge::default());
-            let (outcome, ()) = tokio::join!(probe(&service, &fronts, usual, &judge), serve);
+            let fronts = EndpointPorts::default();
+            let (outcome, ()) = tokio::join!(probe(&service, &fronts, usual, async {}), serve);
             assert_eq!(matches!(outcome, Outcome::Answered(..)), is_repeated, "{outcome:?}");
         }
     }
@@ -245,7 +242,7 @@ mod tests {
         let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let check = Check::http(application.local_addr().unwrap().port(), "/");
         let service = Service { timeout_ms: 20_000, ..Service::new("shop".parse().unwrap(), check) };
-        let (fronts, judge) = (EndpointPorts::default(), Judge::default());
+        let fronts = EndpointPorts::default();
         let serve = async {
             for _ in 0..2 {
                 let (mut stream, _) = application.accept().await.unwrap();
@@ -254,7 +251,7 @@ mod tests {
                 stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             }
         };
-        let ask = || probe(&service, &fronts, Duration::MAX, &judge);
+        let ask = || probe(&service, &fronts, Duration::MAX, async {});
         tokio::join!(ask(), ask(), serve);
     }
 

@@ -11,9 +11,9 @@ use super::{Children, systemd};
 use crate::base::program::{GRACE, Program};
 use crate::host::recent::Freshness;
 use crate::host::units::Unit;
+use crate::host::work;
 use crate::log_events;
 use std::time::Duration;
-use stead_proto::features::placement::WAIT_MAX;
 use stead_proto::id::Name;
 use stead_proto::service::RestartHow;
 use tokio::sync::mpsc;
@@ -162,8 +162,7 @@ impl RestartTask {
 /// A unit that has not worked for as long as anybody's work is waited for has been forgotten.
 async fn is_stopped_on_purpose(request: &RestartRequest) -> bool {
     let RestartHow::Unit(unit) = &request.how else { return false };
-    let is_recent =
-        request.healthy_at.is_some_and(|at| at.elapsed() < Duration::from_millis(WAIT_MAX.as_ms()));
+    let is_recent = request.healthy_at.is_some_and(|at| at.elapsed() < work::AWAITED_FOR);
     request.is_left_to_operator
         && is_recent
         && Unit::of(unit, Freshness::New).await.is_ok_and(|unit| unit.is_stopped_in_order())

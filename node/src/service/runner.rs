@@ -182,7 +182,8 @@ impl Runner {
                 }
             }
             let fronts = fronts.borrow().clone();
-            let (mut outcome, mut is_answering) = (probe(&service, &fronts, usual, &judge).await, false);
+            let (mut outcome, mut is_answering) =
+                (probe(&service, &fronts, usual, judge.doubt()).await, false);
             if let Outcome::Answered(head, location) = outcome {
                 let judged = judge.judge(&service, &fronts, head).await;
                 outcome = Outcome::Found(judged.probed, Some(location));

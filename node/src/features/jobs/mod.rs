@@ -23,8 +23,7 @@ mod writers;
 pub(crate) use command_line::CommandLine;
 pub(crate) use pause::PAUSE_MAX;
 pub(crate) use place::Guards;
-pub(crate) use programs::stop_for_now;
-pub(crate) use stopped::has_stopped_job;
+pub(crate) use stopped::{has_stopped_job, stop_for_now};
 pub(crate) use writers::{Writers, definition_files};
 
 use std::collections::BTreeMap;

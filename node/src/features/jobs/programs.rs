@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::control::run;
 use super::order::{self, Described};
-use super::{place, stop_timeouts};
+use super::stop_timeouts;
 use crate::host::containers::Inspected;
 use crate::host::docker;
 use crate::host::recent::Freshness;
@@ -353,14 +353,13 @@ impl Programs {
     }
 }
 
-/// Stops a store. The holder starts it again, unlike one that the operator has stopped.
-pub(crate) async fn stop_for_now(target: &JobTarget) {
+/// Gives it the time to save.
+pub(super) async fn stop_store(target: &JobTarget) {
     let (programs, _) = Programs::look_at_one(target, Freshness::New).await;
     programs.ask_to_stop().await;
     if timeout(FINISH_WITHIN, programs.ended()).await.is_err() {
         programs.kill().await;
     }
-    place::ask_for_start(target.name());
 }
 
 async fn look_at_container(name: &str, freshness: Freshness, ids: &mut Vec<String>) -> io::Result<Found> {

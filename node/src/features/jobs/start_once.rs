@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, try_join_all};
 use rustix::process::test_kill_process;
 use stead_proto::features::jobs::starts::{Run, Starts};
-use stead_proto::features::placement::WAIT_MAX;
 use tokio::task::JoinSet;
 
 use super::control::run;
@@ -130,7 +129,7 @@ impl StartOnce {
             return Run::Stopped;
         }
         let since = *self.stopped_stores.entry(name.into()).or_insert_with(Instant::now);
-        let is_forgotten = since.elapsed() >= Duration::from_millis(WAIT_MAX.as_ms());
+        let is_forgotten = since.elapsed() >= work::AWAITED_FOR;
         if is_forgotten || place.start_marker(name).exists() { Run::Failed } else { Run::Stopped }
     }
 

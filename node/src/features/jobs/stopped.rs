@@ -12,7 +12,8 @@ use stead_proto::id::Name;
 use stead_proto::mesh::Observation;
 use stead_proto::site::Site;
 
-use super::place::Place;
+use super::place::{self, Place};
+use super::programs;
 use crate::features::Context;
 use crate::host::recent::Freshness;
 use crate::host::stops::{Condition, condition_of};
@@ -22,6 +23,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Many deployments begin so, and change their first file only later. A job that has crashed does not count.
 pub(crate) async fn has_stopped_job(jobs: &[JobTarget]) -> bool {
     join_all(jobs.iter().map(|job| condition_of(job, Freshness::New))).await.contains(&Condition::Stopped)
+}
+
+/// Stops a store. The holder starts it again, unlike one that the operator has stopped.
+pub(crate) async fn stop_for_now(store: &JobTarget) {
+    programs::stop_store(store).await;
+    place::ask_for_start(store.name());
 }
 
 pub(super) async fn watch(mut context: Context, root: &Path) {
