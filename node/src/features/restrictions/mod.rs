@@ -12,7 +12,6 @@ mod network;
 mod operator;
 mod orders;
 mod packet;
-mod revocations;
 mod ruleset;
 mod sshd;
 mod store;

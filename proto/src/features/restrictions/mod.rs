@@ -19,6 +19,7 @@ pub mod accounts;
 pub mod keys;
 pub mod outside;
 pub mod ports;
+mod service;
 pub mod sources;
 pub mod sshd;
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //!
 //! A connection that works proves nothing, because the third server may be on the provider's list. So it never opens what a rule closes.
 
-use super::ports::{Position, Service};
+use super::service::{Position, Service};
 use super::sources::Family;
 use crate::id::NodeId;
 use alloc::vec::Vec;

@@ -1,32 +1,23 @@
 //! Who may connect to each port, and which of the first server's changes the others follow.
 //!
 //! A closed port is either a restriction or an outage. A standby that copied every rule would go down with the first server, when a
-//! mistake or an intruder shuts the visitors out there. So [`follow`] holds two kinds of change back, and says so.
+//! mistake or an intruder shuts the visitors out there. So [`Restrictions::follow`] holds two kinds of change back, and says so.
 
 use super::outside::Outside;
+pub use super::service::{Position, Service};
 use super::sources::{Family, Range, Sources};
 use super::{Origin, Restrictions};
-use crate::id::PublicKey;
-use crate::site::{Ports, Site};
+use crate::site::Site;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::String,
     vec::Vec,
 };
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 const RULES_MAX: usize = 128;
 /// Another port of the site may be that of a store, which the operator has good reason to close.
 const WEB: [Service; 2] = [Service::Tcp(80), Service::Tcp(443)];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Service {
-    /// Each server may have another port for it.
-    Ssh,
-    Tcp(u16),
-    Udp(u16),
-}
 
 /// Whose connections reach a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,16 +47,6 @@ pub enum Author {
     Unknown,
 }
 
-/// The place of a server in the mesh.
-#[derive(Clone, Copy, Debug)]
-pub struct Position<'a> {
-    pub site: &'a Site,
-    /// `None` on a server without an agent.
-    pub own: Option<PublicKey>,
-    pub first: Option<PublicKey>,
-    pub is_holder: bool,
-}
-
 /// One port of the table that a server loads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enforced {
@@ -81,49 +62,6 @@ pub enum Scope {
     AllConnections,
     /// On the first server. Its rules for a container do not see what the forwarder takes in the container's place.
     Forwarded,
-}
-
-impl Service {
-    #[must_use]
-    pub const fn ports(self, ssh_port: u16) -> Ports {
-        match self {
-            Self::Ssh => Ports::tcp(ssh_port),
-            Self::Tcp(port) => Ports::tcp(port),
-            Self::Udp(port) => Ports::udp(port),
-        }
-    }
-
-    /// Whether visitors use it.
-    #[must_use]
-    pub fn is_of(self, site: &Site) -> bool {
-        matches!(self, Self::Tcp(port) if site.public_ports().contains(&port))
-    }
-
-    /// Whether `[firewall]` opens it only for certain addresses. That is the operator's signed word on who may connect.
-    #[must_use]
-    pub fn has_named_sources(self, site: &Site) -> bool {
-        let ports = self.ports(site.ssh_port());
-        site.firewall.as_ref().is_some_and(|firewall| !firewall.is_open_to_all(ports))
-    }
-
-    /// As `[firewall]` writes it.
-    #[must_use]
-    pub fn word(self) -> String {
-        match self {
-            Self::Ssh => "ssh".into(),
-            Self::Tcp(port) => alloc::format!("{port}"),
-            Self::Udp(port) => alloc::format!("{port}/udp"),
-        }
-    }
-}
-
-impl fmt::Display for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ssh => f.write_str("SSH"),
-            Self::Tcp(_) | Self::Udp(_) => write!(f, "port {}", self.word()),
-        }
-    }
 }
 
 impl Admission {

@@ -2,6 +2,8 @@
 //!
 //! **Invariant.** A server keeps refusing what it has learned, whoever is silent or gone.
 
+mod revocations;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,7 +20,6 @@ use super::accounts::Users;
 use super::following::Round;
 use super::knocks::Knocks;
 use super::measuring::{Measuring, Outcome};
-use super::revocations::was_operator_there;
 use super::sshd::{self, DROP_IN, Inputs, View};
 use super::store::{self, DATA_DIR, SCRIPT, Store};
 use super::table::{self, LASTING, Surroundings};
@@ -31,6 +32,7 @@ use crate::host::inspection::Findings;
 use crate::host::{ROOT_VARIABLE, Root, sshd_journal};
 use crate::log_events;
 use crate::transport::Transport;
+use revocations::was_operator_there;
 
 /// Between two looks at the accounts, which only read files.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
@@ -42,9 +44,9 @@ const OPERATOR_ADDRESSES_MAX: usize = 8;
 const OWN_CHANGES_MAX: usize = 1_024;
 
 pub(crate) struct Keeper {
-    pub(super) context: Context,
-    pub(super) root: Root,
-    pub(super) store: Store,
+    context: Context,
+    root: Root,
+    store: Store,
     /// What the disk has.
     saved: Store,
     transport: Transport,
@@ -146,12 +148,12 @@ impl Keeper {
         }
     }
 
-    pub(super) fn users(&self) -> Users {
+    fn users(&self) -> Users {
         Users::read(&self.root, self.sshd.as_ref().and_then(|sshd| sshd.own.as_ref()))
     }
 
     /// Tells the checks of system files what stead is about to change.
-    pub(super) fn announce(&mut self, items: Vec<(String, Option<Digest>)>) -> Result<(), Error> {
+    fn announce(&mut self, items: Vec<(String, Option<Digest>)>) -> Result<(), Error> {
         let own_changes = &mut self.store.own_changes;
         own_changes.retain(|item| !items.contains(item));
         own_changes.extend(items);

@@ -10,11 +10,11 @@ use stead_proto::id::NodeId;
 use stead_proto::report::inspection::Gap;
 use stead_proto::state::State;
 
-use super::accounts::Users;
-use super::following::Round;
-use super::keeper::Keeper;
-use super::{Error, operator, orders};
+use super::Keeper;
 use crate::base::clock;
+use crate::features::restrictions::accounts::Users;
+use crate::features::restrictions::following::Round;
+use crate::features::restrictions::{Error, operator, orders};
 use crate::host::sshd_journal;
 use crate::log_events;
 
