@@ -273,6 +273,8 @@ impl Tree {
         }
         // This needs the agent's rights if the file is another user's. It is nowhere else, and the owner could replace it anyhow.
         file.set_modified(time_of(unix_ms))?;
+        // After a power cut, the older time would pass for a change.
+        file.sync_all()?;
         Ok(true)
     }
 
