@@ -87,7 +87,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 43] {
+fn matters() -> [(&'static str, IncidentKind); 45] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));

@@ -77,7 +77,8 @@ impl Job {
         lineage: u64,
         ledger: &mut Ledger,
     ) -> Result<Position, Error> {
-        let storing = self.shared.source.while_reporting(source, self.store_piece(source, fetch, lineage));
+        let storing =
+            Box::pin(self.shared.source.while_reporting(source, self.store_piece(source, fetch, lineage)));
         let stored = self.watched(BackupStep::Dumping, self.with_room(storing)).await;
         if stored.is_err() && self.book.borrow().step_bytes > 0 {
             // The cause of the failure matters more than whether this works.

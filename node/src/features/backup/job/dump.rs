@@ -85,7 +85,7 @@ impl Job {
     async fn try_dump(&self, source: NodeId, age_max: Age, ledger: &mut Ledger) -> Result<Snapshot, Error> {
         self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
         self.watched(BackupStep::Dumping, self.list(ledger)).await?;
-        let storing = self.shared.source.while_reporting(source, self.store(source, age_max));
+        let storing = Box::pin(self.shared.source.while_reporting(source, self.store(source, age_max)));
         let error = match self.watched(BackupStep::Dumping, self.with_room(storing)).await {
             Ok(unix_ms) => {
                 self.watched(BackupStep::Dumping, self.list(ledger)).await?;

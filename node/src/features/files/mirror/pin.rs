@@ -32,7 +32,7 @@ use crate::features::files::tree::length;
 /// So much is saved without any room on the disk. The files of the tests are small.
 const MEMORY_BYTES_MAX: u64 = if cfg!(test) { 4 * BLOCK_BYTES } else { 64 << 20 };
 /// The holder saves the files of the last day, and older ones up to this size in all.
-const NEWEST_BYTES: u64 = if cfg!(test) { 0 } else { 1 << 30 };
+const NEWEST_BYTES: u64 = if cfg!(test) { 1 } else { 1 << 30 };
 /// A pin stops so long before the disk counts as full.
 const MARGIN_BYTES: u64 = 256 << 20;
 
