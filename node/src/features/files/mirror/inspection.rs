@@ -11,6 +11,7 @@ use stead_proto::site::Site;
 use super::copy::LocalCopy;
 use super::disk::as_path;
 use super::manifest::{Kind, Manifest};
+use super::scope::Scope;
 use crate::features::files::scripts::Scripts;
 use crate::features::files::tree::Tree;
 
@@ -36,7 +37,9 @@ impl<'a> Inspection<'a> {
         // The files of a mirror have any owners.
         tree.owner = (0, 0);
         let manifest = &present.manifest;
-        if !std::mem::replace(&mut self.of, Arc::downgrade(manifest)).ptr_eq(&self.of) {
+        // A snapshot of only the databases says nothing about scripts and links.
+        let has_files = !matches!(present.scope, Scope::Only(_));
+        if has_files && !std::mem::replace(&mut self.of, Arc::downgrade(manifest)).ptr_eq(&self.of) {
             let starts = manifest.files().filter_map(|(path, inode)| Some((path, inode.blocks.first()?)));
             self.scripts.update(&tree, starts.map(|(path, (_, hash))| (path, hash.0.as_slice())));
             self.links = links_to_outside(&copy.settings.path, manifest);
