@@ -57,7 +57,11 @@ fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
         ensure!(lab.server(1)?.shell("ls -d \"$PGDATA\".stead/replaced-* | wc -l")? == "2");
         let doctor = lab.stead("doctor").unwrap_or_else(|error| error.to_string());
         ensure!(doctor.contains("b keeps data of main"), "{doctor}");
-        Ok(())
+
+        // A primary that was a copy restarts like any other.
+        lab.move_to(1)?;
+        lab.server(1)?.shell("pg_ctl restart --log /dev/null")?;
+        lab.sql(1, "insert into entries values (4, 1)").map(drop)
     });
 }
 

@@ -124,6 +124,11 @@ impl Directory {
         state.is_some_and(|state| STATES_OF_SHUTDOWN.contains(&u32::from_ne_bytes(state)))
     }
 
+    /// Whether a promotion has left the file with which PostgreSQL refuses to start.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.data.join("recovery.signal").exists()
+    }
+
     /// Whether `pg_upgrade` has started the server, which nobody else may then use.
     pub(super) fn is_used_by_upgrade(&self) -> bool {
         read_text(&self.data.join("postmaster.opts")).is_some_and(|options| options.contains(" \"-b\""))

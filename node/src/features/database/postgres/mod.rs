@@ -174,10 +174,18 @@ impl Postgres {
             }
             Err(error) => (Server::Unavailable, Some(error.to_string())),
         };
-        let (data, error) = match block_in_place(|| self.directory.inspect()) {
+        let (mut data, error) = match block_in_place(|| self.directory.inspect()) {
             Ok(data) => (data, error),
             Err(error) => (Data::Unknown, Some(error.to_string())),
         };
+        // Such a primary must restart writable, so its keeper has to mark it, which ends the guard of its promotion.
+        if let Data::Present { starts_read_only, marker: Some(marker), .. } = &mut data
+            && self.is_direct
+            && marker.primary == self.me
+            && matches!(server, Server::Writable(_))
+        {
+            *starts_read_only |= self.directory.is_guarded();
+        }
         let unsafe_setting = self.unsafe_setting.as_ref().and_then(|(_, advice)| advice.clone());
         Local {
             data,
