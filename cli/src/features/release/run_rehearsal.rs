@@ -18,7 +18,6 @@ use stead_deploy::servers::rehearsal::{Part, Rehearsal};
 use stead_deploy::servers::standby::{Found, Standby};
 use stead_node::features::release::rehearsal::{Order, UNIT};
 use stead_proto::cron;
-use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::features::pages::spec::{Aspect, Protocol};
 use stead_proto::features::release::JobFault;
 use stead_proto::roster::bounded_text;
@@ -97,7 +96,7 @@ async fn check_jobs(site: &Site, rehearsal: &Rehearsal<'_>) -> Result<Vec<JobFau
     let mut faults = Vec::from_iter(unsteady.iter().map(|name| JobFault::Failed(label(name))));
     // The stores keep running, since a worker needs them to end its task.
     let stores =
-        Vec::from_iter(site.files.values().filter_map(|spec| site.redis_of(spec)).map(JobTarget::name));
+        Vec::from_iter(site.files.values().filter_map(|spec| site.redis_of(spec)).map(|job| job.name()));
     let is_worker = |unit: &&str| runs_always(unit) && !stores.contains(unit) && !unsteady.contains(*unit);
     let killed = rehearsal.stop(&Vec::from_iter(site.job_units().filter(is_worker))).await?;
     faults.extend(killed.iter().map(|unit| JobFault::Killed(label(unit))));
