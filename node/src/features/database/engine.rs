@@ -80,11 +80,6 @@ impl Installed {
         }
     }
 
-    /// Whether it is a newer cluster than the one that site.toml names.
-    pub(super) fn is_upgraded(&self) -> bool {
-        matches!(self, Self::Postgres(it) if it.is_upgraded())
-    }
-
     /// What the last new copy has set aside for the operator.
     pub(super) fn last_kept(&self) -> Option<PathBuf> {
         let (side, _) = match self {

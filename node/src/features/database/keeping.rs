@@ -430,11 +430,12 @@ impl Keeping {
             }
         };
         drop(running);
-        // The first copy replaces only what the package has made. After an upgrade of Debian's cluster, the old one is named already.
-        let was_in_use = self.known.known.held_since.is_some() && !installed.is_upgraded();
+        // The first copy replaces only what the package has made.
+        let was_in_use = self.known.known.held_since.is_some();
         if result.is_ok()
             && *action == (Action::Copy { keeps_old: true })
             && let Some(directory) = installed.last_kept().filter(|_| was_in_use)
+            && !self.known.names_cluster_before(&directory)
         {
             self.name_set_aside(directory);
         }

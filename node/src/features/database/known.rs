@@ -41,6 +41,12 @@ impl KnownFile {
         Some(stead_proto::roster::bounded_text(&path.to_string_lossy()))
     }
 
+    /// After an upgrade of Debian's cluster, a copy replaces only an empty new one, which is now in `replaced`. The old one stays named.
+    pub(super) fn names_cluster_before(&self, replaced: &Path) -> bool {
+        let is_elsewhere = |named: &PathBuf| named.exists() && named.parent() != replaced.parent();
+        self.known.set_aside.as_ref().is_some_and(is_elsewhere) && !replaced.join("stead.epoch").exists()
+    }
+
     /// Blocks if anything changes.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut Known)) {
         let before = self.known.clone();

@@ -1,7 +1,7 @@
 //! The local database server: what a keeper sees of it, and what it can have done.
 
+use super::census::Newcomer;
 use super::record::Position;
-use super::replacement::Newcomer;
 use crate::id::NodeId;
 use alloc::{
     collections::{BTreeMap, BTreeSet},

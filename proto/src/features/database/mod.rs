@@ -19,6 +19,7 @@
 
 mod backoff;
 pub mod bridge;
+mod census;
 mod copy;
 mod keeper;
 mod local;
@@ -35,11 +36,11 @@ mod turn;
 
 use serde::{Deserialize, Serialize};
 
+pub use census::{CENSUS_ROWS_MAX, Census, Content, Newcomer};
 pub use keeper::{Confirmed, Keeper};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
 pub use primary::FAILBACK_AFTER;
 pub use record::{Change, Position, Record, Request, Takeover};
-pub use replacement::{CENSUS_ROWS_MAX, Census, Content, Newcomer};
 pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Survey, Verifier};
 pub use turn::{Facts, Step};
 

@@ -7,45 +7,23 @@
 //! **Invariant.** The application gets a newcomer only once the log names it as the primary, or if it is full already. The data that loses
 //! is set aside, never deleted.
 
+use super::census::Content;
 use super::local::{Server, Writable};
 use super::record::{Change, Position, Record};
 use super::seen::{Problem, Stage};
 use super::spec::Engine;
 use super::turn::Turn;
 use crate::time::{Instant, Span};
-use alloc::{collections::BTreeMap, string::String};
 
-/// A table counts with at most so many rows, so that no single one decides.
-pub const CENSUS_ROWS_MAX: u32 = 1_000;
-/// A dump may be some minutes old, or leave out a cache. An application's own first rows are far fewer.
-const FULL_PERCENT_MIN: u64 = 75;
 /// MariaDB's promotion changes the `server_id`, which a load that is under way would not notice.
 const LOADED_AFTER: Span = Span::from_ms(2_000);
 /// A newcomer that has lost is set aside once nobody has written to it for this long.
 pub(super) const ABANDONED_AFTER: Span = Span::from_ms(10_000);
 
-/// The number of rows, up to [`CENSUS_ROWS_MAX`], by a hash of each table's name.
-pub type Census = BTreeMap<String, u32>;
-
-/// What the last look into a newcomer has shown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Newcomer {
-    pub content: Content,
-    /// For how long nothing was written to it.
-    pub quiet_for: Span,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
-    /// It is a mistake, or is still being loaded.
-    Lacking,
-    Full,
-}
-
 /// What a keeper remembers in order to notice that the primary's data has become older, as by a restore of its files.
 #[derive(Debug, Default)]
 pub(super) struct Continuity {
-    /// Whether this keeper has seen the primary serve. If so, the machine was not restored from an image.
+    /// Whether this keeper has seen the primary serve under a current record. If so, the machine was not restored from an image.
     has_served: bool,
     /// The epoch in which the running server was found to be older. Its position may grow past the evidence.
     older_in: Option<u64>,
@@ -55,20 +33,6 @@ pub(super) struct Continuity {
     unchecked_since: Option<Instant>,
     /// What the copies have claimed in the last step.
     claimed: Option<Position>,
-}
-
-impl Content {
-    /// `before` is `None` if the primary's rows were never counted.
-    #[must_use]
-    pub fn of(newcomer: &Census, before: Option<&Census>) -> Self {
-        let (mut expected, mut found) = (0, 0);
-        for (table, rows) in before.into_iter().flatten() {
-            expected += u64::from(*rows);
-            found += u64::from(newcomer.get(table).copied().unwrap_or(0).min(*rows));
-        }
-        let has_rows = newcomer.values().any(|rows| *rows > 0);
-        if has_rows && 100 * found >= FULL_PERCENT_MIN * expected { Self::Full } else { Self::Lacking }
-    }
 }
 
 impl Continuity {
@@ -90,7 +54,10 @@ impl Continuity {
         if facts.record.is_none_or(|record| record.primary != facts.me) {
             self.has_served = false;
         } else if turn.step.seen.stage == Stage::Primary {
-            self.has_served = true;
+            // An agent from an image has an outdated record at first, under which anything looks right.
+            let has_copy =
+                matches!(&facts.local.server, Server::Writable(server) if !server.senders.is_empty());
+            self.has_served |= has_copy || facts.record.is_some_and(|record| record.nonce == turn.nonce);
             self.has_forked = false;
         }
         if facts.local.server == Server::Stopped {

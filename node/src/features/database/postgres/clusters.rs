@@ -28,10 +28,6 @@ pub(in crate::features::database) fn current_unit(unit: &str) -> String {
 }
 
 impl Postgres {
-    pub(in crate::features::database) const fn is_upgraded(&self) -> bool {
-        self.renaming.is_some()
-    }
-
     /// `pg_upgradecluster` gives the new cluster the settings of the old one, so its load would wait for a copy for ever.
     pub(in crate::features::database) async fn free_successor(&self) -> Result<(), Error> {
         let Some((version, name)) = self.unit.as_deref().and_then(cluster_of_unit) else { return Ok(()) };
@@ -116,9 +112,11 @@ fn older_copy(clusters: &Path, version: u16, name: &str) -> Option<u16> {
         let data = setting(&place(clusters, version, name), "data_directory");
         data.is_some_and(|data| Path::new(&data).join(file).exists())
     };
+    // A former primary has no such signal.
+    let is_missing = !place(clusters, version, name).exists();
     let is_copy = |older: &u16| {
         has(*older, "stead.epoch")
-            && has(*older, "standby.signal")
+            && (is_missing || has(*older, "standby.signal"))
             && !is_retired(&place(clusters, *older, name))
     };
     let older = newer_versions(clusters, 0, name).into_iter().filter(|older| *older < version).rfind(is_copy);

@@ -1,11 +1,14 @@
+//! One keeper without the relay, whose database is stopped, restored or replaced.
+
 use super::*;
+use crate::features::database::census::{Census, Newcomer};
 use crate::features::database::spec::Alone;
 use crate::features::database::{
     Action, Awaited, Confirmed, Data, DatabaseSeen, Facts, Keeper, Local, Marker, Sender, Standby, Step,
 };
 use crate::id::NodeId;
 use crate::rules::Rules;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 const HOLDER: NodeId = NodeId(1);
 const STANDBY: NodeId = NodeId(2);
@@ -83,6 +86,19 @@ fn an_image_that_starts_writable_admits_no_copy_and_is_stopped() {
     assert!(scene.step().access.copies.is_empty(), "no copy was heard yet");
     scene.peers = Scene::of(HOLDER).peers;
     assert!(scene.step().access.copies.is_empty());
+    scene.find(Content::Full, 0);
+    let step = scene.step();
+    assert_eq!((change(&step), step.action), (None, Some(Action::Kill)));
+}
+
+#[test]
+fn an_image_that_has_served_under_its_outdated_record_is_no_restore_by_the_operator() {
+    let mut scene = Scene::of(HOLDER);
+    scene.peers.clear();
+    scene.record.nonce = 2;
+    scene.local.server = writable(300);
+    assert!((0..30).any(|_| scene.step().seen.stage == Stage::Primary));
+    scene.record = Record { revision: EPOCH + 2, floor: at(400), ..scene.record.clone() };
     scene.find(Content::Full, 0);
     let step = scene.step();
     assert_eq!((change(&step), step.action), (None, Some(Action::Kill)));
