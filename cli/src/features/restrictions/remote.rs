@@ -27,7 +27,8 @@ impl Remote<'_> {
         for program in supplies::missing_programs(self.host, &["nft"]).await? {
             supplies::install(self.host, &program).await?;
         }
-        self.give("restrict who may connect and log in", &Order::Adopt { restrictions, first }).await
+        let order = Order::Adopt { restrictions: Box::new(restrictions), first };
+        self.give("restrict who may connect and log in", &order).await
     }
 
     async fn give<T: DeserializeOwned>(self, step: &str, order: &Order) -> Result<T, RemoteError> {

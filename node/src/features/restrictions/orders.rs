@@ -28,7 +28,7 @@ use crate::host::Root;
 pub fn carry_out(order: Order) -> Result<String, Error> {
     match order {
         Order::Read => read().map(|restrictions| json(&restrictions)),
-        Order::Adopt { restrictions, first } => adopt(restrictions, first).map(|notes| json(&notes)),
+        Order::Adopt { restrictions, first } => adopt(*restrictions, first).map(|notes| json(&notes)),
         Order::Measure { ssh_port, also } => measure(ssh_port, &also).map(|measurement| json(&measurement)),
         Order::WriteSshdSettings(text) => {
             sshd::write_drop_in(&text)?;

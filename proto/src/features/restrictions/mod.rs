@@ -28,7 +28,7 @@ mod tests;
 use crate::id::{NodeId, PublicKey};
 use crate::state::State;
 use accounts::{Accounts, Edit, Revocation};
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 use core::net::IpAddr;
 use outside::Knock;
 use ports::{PortRule, Service};
@@ -100,7 +100,7 @@ pub enum Order {
     Read,
     /// Close this server like the one that has `restrictions`. The answer is a list of sentences for the operator.
     Adopt {
-        restrictions: Restrictions,
+        restrictions: Box<Restrictions>,
         /// The address of that server, if it lives.
         first: Option<IpAddr>,
     },

@@ -122,7 +122,8 @@ fn a_first_server_that_stops_answering_does_not_close_the_standby() {
 
 #[test]
 fn whatever_is_taken_from_an_account_is_taken_from_its_copy() {
-    let changes: [(fn(&mut Account), Action); 7] = [
+    type Change = fn(&mut Account);
+    let changes: [(Change, Action); 7] = [
         (|ann| _ = ann.keys.remove("B"), Action::RemoveKey("B".into())),
         (|ann| ann.password = None, Action::RemovePassword),
         (|ann| ann.password = Some([9; 32]), Action::RemovePassword),
