@@ -35,7 +35,10 @@ const JSON_MODULE: &str = "features::restrictions::";
 #[test]
 fn every_serialised_type_has_a_sample() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let types: Vec<String> = sources(&src).iter().flat_map(|file| serialised(&src, file)).collect();
+    let is_json =
+        |path: &str| path.starts_with(JSON_MODULE) || STORED_AS_JSON.iter().any(|name| path.ends_with(name));
+    let mut types: Vec<String> = sources(&src).iter().flat_map(|file| serialised(&src, file)).collect();
+    types.retain(|path| !is_json(path));
     assert!(types.len() > 60, "the search finds too little: {types:?}");
     // A sample keeps its name when its type moves. So there have to be as many samples of each name as there are types.
     let sampled: BTreeSet<String> = samples().iter().filter_map(|sample| type_of(&sample.name)).collect();
@@ -43,9 +46,7 @@ fn every_serialised_type_has_a_sample() {
         let is_namesake = |other: &&String| other.rsplit("::").next() == path.rsplit("::").next();
         sampled.iter().filter(is_namesake).count() >= types.iter().filter(is_namesake).count()
     };
-    let is_json =
-        |path: &str| path.starts_with(JSON_MODULE) || STORED_AS_JSON.iter().any(|name| path.ends_with(name));
-    let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path) && !is_json(path)).collect();
+    let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path)).collect();
     assert_eq!(missing, Vec::<&String>::new(), "add samples of these to tests/golden");
 }
 

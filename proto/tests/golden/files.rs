@@ -4,7 +4,7 @@ use stead_proto::features::files::brake::{Contents, FilesAnswer, FilesOrder, Fil
 use stead_proto::features::files::outlook::Growth;
 use stead_proto::features::files::spec::{FilesKind, FilesSpec, Intake, Mirror, Owners};
 use stead_proto::features::files::sqlite::Version;
-use stead_proto::features::files::standstill::Standstill;
+use stead_proto::features::files::standstill::{Age, Standstill};
 use stead_proto::features::files::unsaved::{SaveObstacle, Unsaved};
 use stead_proto::features::files::{Content, Entry, FilePath, FilesSeen, Omitted};
 use stead_proto::id::NodeId;
@@ -74,7 +74,11 @@ pub(crate) fn add(samples: &mut Samples) {
         let standing = FilesSeen { standstill: Some(standstill), ..seen() };
         samples.add(&format!("files::FilesSeen::standstill {variant}"), standing, LIMIT);
     }
+    let standstills = every!(Standstill: Lasts { ms: 70_000 }; Lost { ms: 70_000 };);
+    samples.add_all("standstill::Standstill", standstills, LIMIT);
+    samples.add_all("standstill::Age", every!(Age: Ms(70_000); PartlyOld;), LIMIT);
     let growth = Growth { entries_per_day: 300, large_database: Some("shop.db".into()) };
+    samples.add("outlook::Growth", growth.clone(), LIMIT);
     samples.add("files::FilesSeen::growth", FilesSeen { growth, ..seen() }, LIMIT);
     let unsaved = Unsaved { ms: 70_000, obstacle: Some(SaveObstacle::NoRoom) };
     samples.add("files::FilesSeen::unsaved", FilesSeen { unsaved: Some(unsaved), ..seen() }, LIMIT);
