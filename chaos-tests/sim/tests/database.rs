@@ -42,8 +42,12 @@ fn seeds_at_the_edge_of_the_model_pass() {
 
 #[test]
 fn an_image_from_a_promotion_loses_commits_only_without_its_guard() {
-    let run = provoke(620, Engine::Postgres, Defect::PromotesUnguarded);
-    assert!(run.is_some_and(|why| !why.starts_with("no recovery")));
+    for (seed, run) in [
+        (620, provoke(620, Engine::Postgres, Defect::PromotesUnguarded)),
+        (249, without_relay(249, Engine::Postgres, Some(Defect::PromotesUnguarded))),
+    ] {
+        assert!(run.is_some_and(|why| !why.starts_with("no recovery")), "seed {seed}");
+    }
     assert_eq!(search([620], Engine::Postgres, Rules::SOUND).err(), None);
     assert_eq!(without_relay(249, Engine::Postgres, None), None);
 }

@@ -18,8 +18,7 @@ const LACKS_ROWS: &str = "lacks the site's rows";
 fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
     run(|lab| {
         remove_the_relay(lab)?;
-        let signal = "test ! -e \"$PGDATA/standby.signal\"";
-        lab.until("the primary would start writable", |lab| lab.server(0)?.shell(signal).map(Some))?;
+        until_it_would_start_writable(lab, 0)?;
         lab.sql(0, "insert into entries select 1, generate_series(1, 50)")?;
         lab.sql(0, "create unlogged table baskets as select generate_series(1, 50)")?;
 
@@ -33,6 +32,7 @@ fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
 
         let restore =
             "pg_ctl stop; rm -r \"$PGDATA\"; mv \"$PGDATA.cold\" \"$PGDATA\"; pg_ctl start --log /dev/null";
+        until_it_would_start_writable(lab, 0)?;
         let before = lab.record()?.1.epoch_min;
         lab.server(0)?.shell(restore)?;
         until_adopted_after(lab, before)?;
@@ -60,8 +60,14 @@ fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
 
         // A primary that was a copy restarts like any other.
         lab.move_to(1)?;
+        until_it_would_start_writable(lab, 1)?;
         lab.server(1)?.shell("pg_ctl restart --log /dev/null")?;
-        lab.sql(1, "insert into entries values (4, 1)").map(drop)
+        lab.sql(1, "insert into entries values (4, 1)")?;
+
+        // It acknowledges nothing alone before its next start is read-only.
+        lab.server(0)?.kill()?;
+        lab.sql(1, "insert into entries values (4, 2)")?;
+        lab.server(1)?.shell("test -e \"$PGDATA/standby.signal\"").map(drop)
     });
 }
 
@@ -144,6 +150,12 @@ fn remove_the_relay(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     })?;
     ensure!(lab.until_protected()? == [0, 1]);
     Ok(())
+}
+
+fn until_it_would_start_writable(lab: &mut DatabaseLab, server: usize) -> anyhow::Result<()> {
+    let has_no_signal = "cd \"$PGDATA\"; test ! -e standby.signal; test ! -e recovery.signal";
+    lab.until("the primary would start writable", |lab| lab.server(server)?.shell(has_no_signal).map(Some))
+        .map(drop)
 }
 
 fn until_adopted_after(lab: &mut DatabaseLab, epoch: u64) -> anyhow::Result<()> {

@@ -67,6 +67,10 @@ pub(super) struct Postgres {
 }
 
 impl Disk {
+    pub(super) const fn starts_writable(&self) -> bool {
+        !self.starts_read_only && !self.is_guarded
+    }
+
     pub(super) fn position(&self) -> Position {
         let timeline = self.wal.last().map_or(1, |(timeline, _)| *timeline);
         Position { timeline, lsn: self.wal.len().try_into().expect("a length fits") }

@@ -174,6 +174,9 @@ impl<'t> World<'t> {
                 3 => self.serve(at)?,
                 _ => self.commit_a_request(),
             }
+            if self.restarts_writable() {
+                self.hosts[at].check_image()?;
+            }
         }
         Ok(())
     }
@@ -212,11 +215,12 @@ impl<'t> World<'t> {
             && self.engine == Engine::MariaDb
             && record.primary == host.id
             && record.previous.is_some();
-        // One that starts writable has taken commits before any agent could judge it.
+        // One that starts writable and waits for a copy could be filled past the floor by commits that hang.
         let restarts_writable = self.restarts_writable();
         let is_covered = |image: &Disk| {
-            image.position() < record.floor
-                && (!restarts_writable || image.starts_read_only || image.is_guarded)
+            let hangs =
+                restarts_writable && image.starts_writable() && image.awaited != Some(Awaited::NOBODY);
+            image.position() < record.floor && !hangs
         };
         if self.was_restored || is_given_back || !host.image.as_ref().is_some_and(is_covered) {
             return;
@@ -317,7 +321,8 @@ impl<'t> World<'t> {
             (Action::Stop | Action::Kill, process, _) => *process = Process::Stopped,
             (Action::Mark(marker), _, Some(disk)) => {
                 (disk.marker, disk.is_guarded) = (Some(*marker), false);
-                disk.starts_read_only = !restarts_writable || marker.primary != id;
+                let waits = disk.awaited.as_ref().is_some_and(|awaited| !awaited.nodes().is_empty());
+                disk.starts_read_only = !(restarts_writable && marker.primary == id && waits);
             }
             (Action::Promote(marker), process @ Process::Standby { .. }, Some(disk)) => {
                 (disk.marker, disk.awaited, disk.unapplied) = (Some(*marker), Some(Awaited::NOBODY), 0);
@@ -343,6 +348,10 @@ impl<'t> World<'t> {
             (Action::Relax(awaited), Process::Primary(primary), Some(disk)) => {
                 disk.awaited = Some(awaited.clone());
                 primary.waits &= *awaited != Awaited::NOBODY;
+                if restarts_writable && *awaited == Awaited::NOBODY {
+                    disk.starts_read_only = true;
+                    disk.is_guarded = false;
+                }
             }
             (Action::Rewind, process, Some(disk)) => {
                 let Postgres { disk: Some(from), process: Process::Primary(primary), .. } = source? else {
@@ -519,6 +528,17 @@ impl Host {
         let holds = (*for_epoch, *start) == (epoch, self.postgres.starts)
             && !matches!(self.postgres.process, Process::Stopped);
         if holds { access.clone() } else { Access::default() }
+    }
+
+    /// An image of this moment must acknowledge nothing without an agent.
+    fn check_image(&self) -> Result<(), String> {
+        let is_open = |disk: &Disk| {
+            disk.marker.is_some() && disk.starts_writable() && disk.awaited == Some(Awaited::NOBODY)
+        };
+        if self.postgres.disk.as_ref().is_some_and(is_open) {
+            return Err(format!("{} would start writable, and wait for nobody", self.id));
+        }
+        Ok(())
     }
 
     fn check_intact(&self) -> Result<(), String> {

@@ -213,7 +213,8 @@ impl Keeper {
                     return;
                 }
                 (self.offered_in, turn.change) = (None, None);
-                if marker != Some(Marker::of(record)) || starts_read_only == restarts_writable {
+                let may_start_writable = restarts_writable && server.waits_for_copy();
+                if marker != Some(Marker::of(record)) || starts_read_only == may_start_writable {
                     turn.act(Action::Mark(Marker::of(record)));
                 }
                 self.leading.step(turn, record, server);

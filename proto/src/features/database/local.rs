@@ -131,7 +131,7 @@ pub enum Action {
     Kill,
     /// Apply stead's settings.
     Configure,
-    /// Store the marker, and make the next start read-only, unless this is a primary that restarts writable.
+    /// Store the marker, and make the next start read-only, unless this is a primary that restarts writable and waits for a copy.
     Mark(Marker),
     /// Store the marker, end all sessions, wait for no copy, and begin a timeline.
     Promote(Marker),
@@ -143,7 +143,7 @@ pub enum Action {
     },
     /// Change what commits wait for, and prove that they do.
     Await(Awaited),
-    /// The same without a proof, which only additions need.
+    /// The same without a proof, which only additions need. Before commits wait for nobody, make the next start read-only.
     Relax(Awaited),
     /// Stop, and undo what the primary does not have.
     Rewind,
@@ -182,6 +182,14 @@ impl Awaited {
             Self::Copies(nodes) => nodes.clone(),
             Self::Forever => BTreeSet::new(),
         }
+    }
+}
+
+impl Writable {
+    /// Whether no commit ends without a copy, which only the agent admits.
+    #[must_use]
+    pub fn waits_for_copy(&self) -> bool {
+        self.awaited.as_ref().is_some_and(|awaited| !awaited.nodes().is_empty())
     }
 }
 

@@ -38,7 +38,8 @@ impl Postgres {
             Action::Kill => self.kill().await,
             Action::Configure => self.configure().await,
             Action::Mark(marker) => {
-                let restarts_writable = self.is_direct && marker.primary == self.me;
+                let restarts_writable =
+                    self.is_direct && marker.primary == self.me && self.waits_for_copy().await?;
                 let end = if restarts_writable { scripts::RESTART_WRITABLE } else { scripts::END_GUARD };
                 self.mark(*marker, &[scripts::MARK, end].concat()).await
             }
@@ -52,7 +53,13 @@ impl Postgres {
                 let proof = self.prove_waiting(awaited).await;
                 self.set_awaited(awaited).await.and(proof)
             }
-            Action::Relax(awaited) => self.set_awaited(awaited).await,
+            Action::Relax(awaited) => {
+                if self.is_direct && *awaited == Awaited::NOBODY {
+                    // Nothing else would keep an image from this time on from acknowledging commits.
+                    self.run_soon(scripts::START_READ_ONLY, "").await?;
+                }
+                self.set_awaited(awaited).await
+            }
             Action::Rewind => self.refill(scripts::REWIND, "", inputs).await,
             Action::Copy { keeps_old } => {
                 let replace =
@@ -227,6 +234,11 @@ impl Postgres {
     async fn set_awaited(&mut self, awaited: &Awaited) -> Result<(), Error> {
         self.set_names(&sql::names(awaited)).await?;
         self.query(sql::COMMIT, QUICK).await.map(drop)
+    }
+
+    async fn waits_for_copy(&mut self) -> Result<bool, Error> {
+        let names = self.query("show synchronous_standby_names", QUICK).await?;
+        Ok(sql::awaited(&names).is_some_and(|awaited| !awaited.nodes().is_empty()))
     }
 
     async fn set_names(&mut self, names: &str) -> Result<(), Error> {

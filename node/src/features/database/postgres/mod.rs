@@ -182,7 +182,7 @@ impl Postgres {
         if let Data::Present { starts_read_only, marker: Some(marker), .. } = &mut data
             && self.is_direct
             && marker.primary == self.me
-            && matches!(server, Server::Writable(_))
+            && matches!(&server, Server::Writable(server) if server.waits_for_copy())
         {
             *starts_read_only |= self.directory.is_guarded();
         }

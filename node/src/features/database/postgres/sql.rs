@@ -218,7 +218,7 @@ pub(super) fn is_proven(pid: u32) -> String {
     )
 }
 
-fn awaited(text: &str) -> Option<Awaited> {
+pub(super) fn awaited(text: &str) -> Option<Awaited> {
     let nodes = text.split(['(', ')', ',', ' ']).filter_map(node_of_role).collect();
     [Awaited::Copies(nodes), Awaited::Forever].into_iter().find(|awaited| names(awaited) == text)
 }

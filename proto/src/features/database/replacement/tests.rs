@@ -121,6 +121,16 @@ fn a_primary_of_the_last_release_stops_starting_in_recovery() {
 }
 
 #[test]
+fn a_primary_that_waits_for_nobody_starts_read_only() {
+    let mut scene = Scene::serving();
+    scene.record.synced.clear();
+    if let Server::Writable(server) = &mut scene.local.server {
+        server.awaited = Some(Awaited::NOBODY);
+    }
+    assert_eq!(scene.step().action, Some(Action::Mark(Marker::of(&scene.record))));
+}
+
+#[test]
 fn an_operator_can_choose_a_newcomer_whatever_it_holds() {
     let mut scene = Scene::serving();
     scene.replace(OTHER, writable(5));
