@@ -85,7 +85,9 @@ fn a_reloaded_mariadb_becomes_the_primary_and_no_administrator_writes_to_its_cop
                mv "$PGDATA" "$PGDATA.old"; /run/bin/systemctl stop; mv "$PGDATA.new" "$PGDATA"; /run/bin/systemctl restart"#,
         )?;
         lab.until_status_says(LACKS_ROWS)?;
-        lab.server(0)?.shell_as("root", "mariadb -u root < /run/log/dump.sql")?;
+        let load = r#"mariadb -u root -e "grant all on shop.* to shop@localhost identified by 'secret'"
+                      mariadb -u root < /run/log/dump.sql"#;
+        lab.server(0)?.shell_as("root", load)?;
         until_adopted_after(lab, before)?;
         ensure!(lab.sql(1, "select count(*) from entries")? == "50");
 
@@ -105,30 +107,39 @@ fn a_reloaded_mariadb_becomes_the_primary_and_no_administrator_writes_to_its_cop
 #[test]
 fn postgresql_gives_up_the_log_for_a_lost_copy_before_its_disk_is_full() {
     let write = "select count(pg_logical_emit_message(true, 'test', repeat('x', 1000000))) from generate_series(1, 80)";
-    loses_copy_and_room(Engine::Postgres, write, "select count(*) = 0 from pg_replication_slots", "t");
+    let has_no_slot = r#"test "$(psql -Atc 'select count(*) from pg_replication_slots')" = 0"#;
+    loses_copy_and_room(Engine::Postgres, write, has_no_slot);
 }
 
 #[needs(root, "mariadbd")]
 #[test]
 fn mariadb_gives_up_its_binary_log_before_its_disk_is_full() {
-    let write = "create table large as select repeat('x', 1000000) as x from seq_1_to_80; drop table large";
-    let first_log = "select load_file(concat(@@datadir, 'stead-bin.index')) not like '%000001%'";
-    loses_copy_and_room(Engine::MariaDb, write, first_log, "1");
+    // MariaDB 10.11 fails to load so many large rows in one statement.
+    let rows = "insert into large values (repeat('x', 1000000));".repeat(80);
+    let write = format!("create table large (x longtext); {rows} drop table large");
+    loses_copy_and_room(Engine::MariaDb, &write, r#"test ! -e "$PGDATA/stead-bin.000001""#);
 }
 
-/// After `write` and a loss of room, `question` must get the `answer`. The copy then returns.
-fn loses_copy_and_room(engine: Engine, write: &str, question: &str, answer: &str) {
+/// The script `is_given_up` must succeed after `write` and a loss of room, and not before. The copy then returns.
+fn loses_copy_and_room(engine: Engine, write: &str, is_given_up: &str) {
     let test = |mut lab: DatabaseLab| {
         lab.apply(Alone::Write)?;
         let [primary, copy] = lab.until_protected()?;
         lab.server(copy)?.kill()?;
         lab.sql(primary, write)?;
-        ensure!(lab.sql(primary, question)? != answer, "the log was given up although there is room");
+        ensure!(
+            lab.server(primary)?.shell(is_given_up).is_err(),
+            "the log was given up although there is room"
+        );
         let fill =
             "fallocate -l $(($(df --output=avail /run/database | tail -n 1) - 150000))K /run/database/filler";
         lab.server(primary)?.shell_as("root", fill)?;
-        lab.until("the log is given up", |lab| Ok((lab.sql(primary, question)? == answer).then_some(())))?;
+        lab.until("the log is given up", |lab| lab.server(primary)?.shell(is_given_up).map(Some))?;
         lab.server(copy)?.boot()?;
+        if engine == Engine::MariaDb {
+            // That alone takes a minute.
+            lab.until_status_says("copying")?;
+        }
         lab.until_protected()?;
         lab.end()
     };

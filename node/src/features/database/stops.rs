@@ -87,11 +87,14 @@ impl Ending {
     }
 
     pub(super) async fn of_unit(name: &str) -> Self {
-        match Unit::of(name, Freshness::New).await.as_ref().map(Unit::state) {
-            Ok("inactive" | "deactivating") => Self::InOrder,
-            Ok("failed") => Self::Crash,
-            Ok("active") => Self::Undecided,
-            Ok(_) | Err(_) => Self::Unknown,
+        let Ok(unit) = Unit::of(name, Freshness::New).await else { return Self::Unknown };
+        match unit.state() {
+            // Also after `mariadb-admin shutdown`.
+            "inactive" => Self::InOrder,
+            "deactivating" | "failed" if unit.was_told_to_stop() => Self::InOrder,
+            "failed" => Self::Crash,
+            "active" | "deactivating" => Self::Undecided,
+            _ => Self::Unknown,
         }
     }
 }

@@ -74,6 +74,7 @@ mount --bind "$NODE/log" /run/log
 mount --bind "$NODE/etc" /etc/mysql
 printf '%s\n' '#!/bin/sh' KIND=$KIND > /run/bin/systemctl
 cat >> /run/bin/systemctl << 'END'
+[ "$1" != daemon-reload ] || exit 0
 if [ "$1" = show ]; then
     flock -n /run/mysqld true || printf '%s\n' ActiveState=activating SubState=start "StateChangeTimestampMonotonic=$(cat /run/mysqld/job-began)"
     exit 0
