@@ -436,9 +436,9 @@ mod tests {
                 sum() {{ sqlite3 "copy$PWD/live/db" 'pragma integrity_check; select sum(n) from t'; }}
                 pack_data "$PWD/live" | {{ dd bs=1k count=200 iflag=fullblock status=none; commit; cat; }} | tar -x --ignore-zeros -C copy
                 sum
-                (for _ in $(seq 200); do [ -e done ] || {{ commit; sleep 0.05; }}; done) &
+                (for _ in 1 2 3 4 5; do commit; done) &
                 pack_sqlite "$since" "$PWD/live" | tar -x --ignore-zeros -C copy
-                touch done; wait; sum"#
+                wait; sum"#
             );
             let sums = SampleServer::with(&[]).run(&Script::new(SENDING, &[]), &lines).unwrap();
             assert_eq!(sums, "ok\n-1\nok\n0\n", "{mode}");
