@@ -6,18 +6,12 @@ use std::fs;
 use std::path::Path;
 
 use stead_proto::features::database::spec::cluster_of_unit;
-use tokio::process::Command;
 
-use super::Postgres;
-use super::directory::{Directory, PACKAGES};
 use crate::features::database::disk::read_text;
-use crate::features::database::error::Error;
-use crate::features::database::program::{self, SLOW, print};
 
-const CLUSTERS: &str = "/etc/postgresql";
+pub(super) const CLUSTERS: &str = "/etc/postgresql";
 /// More than Debian's postgresql.conf has.
 const SETTINGS_BYTES_MAX: u64 = 1 << 20;
-const FOLLOW_UPGRADE: &str = include_str!("follow_upgrade.sh");
 
 /// The unit of the cluster that has the place of `unit`'s on this server. That is `unit` itself, except around an upgrade.
 pub(in crate::features::database) fn current_unit(unit: &str) -> String {
@@ -25,65 +19,6 @@ pub(in crate::features::database) fn current_unit(unit: &str) -> String {
     let clusters = Path::new(CLUSTERS);
     let other = successor(clusters, version, name).or_else(|| older_copy(clusters, version, name));
     other.map_or_else(|| unit.into(), |version| unit_of(version, name))
-}
-
-impl Postgres {
-    /// `pg_upgradecluster` gives the new cluster the settings of the old one, so its load would wait for a copy for ever.
-    pub(in crate::features::database) async fn free_successor(&self) -> Result<(), Error> {
-        let Some((version, name)) = self.unit.as_deref().and_then(cluster_of_unit) else { return Ok(()) };
-        for newer in newer_versions(Path::new(CLUSTERS), version, name) {
-            let Some(data) = setting(&place(Path::new(CLUSTERS), newer, name), "data_directory") else {
-                continue;
-            };
-            let settings = read_text(&Path::new(&data).join("postgresql.auto.conf")).unwrap_or_default();
-            let waits = |line: &str| line.starts_with("synchronous_standby_names") && line.contains("stead_");
-            if settings.lines().any(waits) {
-                reset_waiting(&self.directory.sibling(Path::new(&data))?, newer).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// On a copy: makes the cluster that a primary of this platform needs, if its programs are installed. Returns whether it has.
-    pub(in crate::features::database) async fn follow_upgrade(
-        &mut self,
-        platform: &str,
-    ) -> Result<bool, Error> {
-        let Some(unit) = self.unit.clone() else { return Ok(false) };
-        let Some((version, name)) = cluster_of_unit(&unit) else { return Ok(false) };
-        let is_installed = |wanted: &u16| Path::new(&format!("{PACKAGES}/{wanted}/bin/initdb")).exists();
-        let wanted = platform.split(' ').nth(1).and_then(|word| word.parse().ok());
-        let Some(wanted) = wanted.filter(|wanted| *wanted > version).filter(is_installed) else {
-            return Ok(false);
-        };
-        // The package may have made and started an empty cluster.
-        let units = [unit.clone(), unit_of(wanted, name)];
-        print(Command::new("systemctl").args(["--job-mode=ignore-dependencies", "stop", "--"]).args(units))
-            .await?;
-        // The agent's own sandbox keeps it from /etc.
-        let mut script = Command::new("systemd-run");
-        script.args(["--wait", "--pipe", "--quiet", "--collect", "--uid=postgres", "sh", "-es"]);
-        script.args([&version.to_string(), &wanted.to_string(), name]);
-        program::run(script, FOLLOW_UPGRADE, SLOW, drop).await?;
-        print(Command::new("systemctl").arg("daemon-reload")).await?;
-        Ok(true)
-    }
-}
-
-async fn reset_waiting(directory: &Directory, version: u16) -> Result<(), Error> {
-    let is_loading = directory.marker().is_none() && !directory.is_used_by_upgrade();
-    let Some(postmaster) = directory.postmaster().filter(|it| it.is_ready && is_loading) else {
-        return Ok(());
-    };
-    let mut psql = directory.client("psql", Path::new(&format!("{PACKAGES}/{version}/bin")), &postmaster);
-    psql.args([
-        "-Xwq",
-        "-c",
-        "alter system reset synchronous_standby_names",
-        "-c",
-        "select pg_reload_conf()",
-    ]);
-    print(&mut psql).await.map(drop)
 }
 
 /// A newer cluster alone means nothing: the package makes an empty one.
@@ -130,7 +65,7 @@ fn is_retired(cluster: &Path) -> bool {
 }
 
 /// Those that have a cluster of this name, the oldest first.
-fn newer_versions(clusters: &Path, version: u16, name: &str) -> Vec<u16> {
+pub(super) fn newer_versions(clusters: &Path, version: u16, name: &str) -> Vec<u16> {
     let entries = fs::read_dir(clusters).into_iter().flatten().flatten();
     let versions = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let mut newer =
@@ -140,7 +75,7 @@ fn newer_versions(clusters: &Path, version: u16, name: &str) -> Vec<u16> {
 }
 
 /// A plain value from the cluster's postgresql.conf.
-fn setting(cluster: &Path, key: &str) -> Option<String> {
+pub(super) fn setting(cluster: &Path, key: &str) -> Option<String> {
     let bytes =
         crate::features::database::disk::read_up_to(&cluster.join("postgresql.conf"), SETTINGS_BYTES_MAX)?;
     let text = String::from_utf8_lossy(&bytes);
@@ -151,11 +86,11 @@ fn setting(cluster: &Path, key: &str) -> Option<String> {
     Some(value.split('#').next()?.trim().trim_matches('\'').into())
 }
 
-fn place(clusters: &Path, version: u16, name: &str) -> std::path::PathBuf {
+pub(super) fn place(clusters: &Path, version: u16, name: &str) -> std::path::PathBuf {
     clusters.join(version.to_string()).join(name)
 }
 
-fn unit_of(version: u16, name: &str) -> String {
+pub(super) fn unit_of(version: u16, name: &str) -> String {
     format!("postgresql@{version}-{name}.service")
 }
 

@@ -12,6 +12,7 @@ mod directory;
 mod scripts;
 mod sessions;
 mod sql;
+mod upgrade;
 
 pub(super) use backup::dump_command;
 
