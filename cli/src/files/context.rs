@@ -65,6 +65,11 @@ pub struct SearchPaths {
     pub socket: PathBuf,
 }
 
+/// The directory that has `operator/mesh.toml`.
+pub(crate) fn mesh_directory(context_file: &Path) -> Option<PathBuf> {
+    Some(std::path::absolute(context_file).ok()?.parent()?.parent()?.into())
+}
+
 /// `$XDG_CONFIG_HOME`, or `$HOME/.config`.
 pub(crate) fn config_home(environment: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let path = |name: &str| environment(name).filter(|value| !value.is_empty()).map(PathBuf::from);

@@ -3,7 +3,8 @@
 use super::{UnprotectArgs, Unprotected, next_steps, remove_from, render};
 use crate::commands::deploy::targets::ExistingMesh;
 use crate::commands::shared::change::confirm;
-use crate::commands::shared::servers::begun::{Begun, mesh_directory};
+use crate::commands::shared::servers::begun::Begun;
+use crate::context::mesh_directory;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
 use crate::progress;

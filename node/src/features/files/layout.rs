@@ -18,12 +18,12 @@ use stead_proto::features::files::{Content, Entry, FilePath, Merge, RESERVED, di
 use stead_proto::id::NodeId;
 use stead_proto::limits::FILES_MAX;
 
-use super::messages::CHUNK_BYTES;
-use super::tree::length;
 use super::watcher::{Paths, at_or_below};
 
 /// In an older mesh, only the holder's empty directories are copied.
 pub(super) const SINCE: MeshVersion = MeshVersion(22);
+/// Of the changes that one message has.
+pub(super) const PAGE_BYTES: u64 = 512 * 1024;
 const PLACES_MAX: usize = 2 * FILES_MAX;
 const TARGET_BYTES_MAX: usize = 1_024;
 /// Of an encoded item at most: without its path, target and authors, and for each author.
@@ -313,8 +313,9 @@ impl Layout {
         let mut page_bytes = 0;
         for (path, place) in later {
             let Some(item) = &place.item else { continue };
-            page_bytes += length(path.as_bytes()) + encoded_bytes_max(item);
-            if page_bytes > CHUNK_BYTES {
+            page_bytes +=
+                u64::try_from(path.as_bytes().len()).unwrap_or(PAGE_BYTES) + encoded_bytes_max(item);
+            if page_bytes > PAGE_BYTES {
                 return (page, Some(place.sequence - 1));
             }
             page.push((path.clone(), item.clone()));
@@ -363,7 +364,7 @@ fn encoded_bytes_max(item: &Item) -> u64 {
         Some(Shape::Directory { .. }) | None => 0,
     };
     let bytes = ITEM_BYTES_MAX + target_bytes + AUTHOR_BYTES_MAX * item.version.len();
-    bytes.try_into().unwrap_or(CHUNK_BYTES)
+    bytes.try_into().unwrap_or(PAGE_BYTES)
 }
 
 #[cfg(test)]
@@ -406,7 +407,7 @@ mod tests {
         while let Some(sequence) = next {
             let page;
             (page, next) = layout.changes(sequence);
-            stead_proto::codec::encode(&page, CHUNK_BYTES.try_into().unwrap()).unwrap();
+            stead_proto::codec::encode(&page, PAGE_BYTES.try_into().unwrap()).unwrap();
             listed += page.len();
         }
         assert_eq!(listed, 2_000);

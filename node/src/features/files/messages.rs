@@ -7,9 +7,10 @@ use stead_proto::features::files::brake::FilesAnswer;
 use stead_proto::features::files::sqlite::Version;
 use stead_proto::features::files::{Entry, FilePath};
 
-use super::layout::Item;
+use super::layout::{Item, PAGE_BYTES};
 
 pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
+const _: () = assert!(PAGE_BYTES <= CHUNK_BYTES, "a page of the layout must fit into a frame");
 /// So many of the longest paths fit into a frame.
 pub(super) const FILES_PER_READ_MAX: usize = 250;
 

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** While the file exists, stead has taken over no data and no job. So `stead unprotect` needs only ssh, and no mesh.
 
+use crate::context::mesh_directory;
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
@@ -44,11 +45,6 @@ impl Begun {
             Ok(()) | Err(_) => Ok(()),
         }
     }
-}
-
-/// The directory that has `operator/mesh.toml`.
-pub(crate) fn mesh_directory(context_file: &Path) -> Option<PathBuf> {
-    Some(std::path::absolute(context_file).ok()?.parent()?.parent()?.into())
 }
 
 fn file(context_file: &Path) -> Option<PathBuf> {

@@ -3,7 +3,7 @@
 //!
 //! **Invariant.** Only a lock counts, never the file. So a command that was killed is not taken for a running one.
 
-use crate::commands::shared::servers::begun::mesh_directory;
+use crate::context::mesh_directory;
 use crate::exit::Failure;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _};
