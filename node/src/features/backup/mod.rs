@@ -16,6 +16,7 @@ mod program;
 mod recovery;
 mod repository;
 mod scratch;
+mod serving;
 mod source;
 mod transfer;
 mod unit;
@@ -72,7 +73,7 @@ pub(crate) async fn run(
         turn: Arc::default(),
     };
     tokio::join!(
-        transfer::serve(source, asked),
+        serving::serve(source, asked),
         keep_offsite_job(context.clone(), shared.clone()),
         keep_jobs(context, shared)
     );

@@ -1,9 +1,7 @@
 //! A dump on its way from the server that has the data to one that stores it.
 //!
-//! **Invariant.** A dump ends only with [`Chunk::End`], which follows the success of the program that made it. Each
-//! peer has at most one dump, and only of a backup that the site has it make.
+//! **Invariant.** A dump ends only with [`Chunk::End`], which follows the success of the program that made it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
@@ -15,16 +13,15 @@ use stead_proto::features::files::standstill::Age;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::bounded_text;
 use tokio::sync::mpsc;
-use tokio::task::{AbortHandle, JoinSet, block_in_place};
+use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use super::end_mark::Marked;
 use super::error::Error;
 use super::program::{CHUNK_BYTES, Program};
-use super::source::Source;
 use crate::features::files::MirrorArchive;
 use crate::transport::Reply;
-use crate::transport::bulk::{Asked, Call, FRAME_BYTES_MAX};
+use crate::transport::bulk::{Call, FRAME_BYTES_MAX};
 
 /// The first version whose servers understand [`Chunk::Age`].
 const AGES_SINCE: MeshVersion = MeshVersion(22);
@@ -36,16 +33,16 @@ const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Read {
-    backup: Name,
+pub(super) struct Read {
+    pub(super) backup: Name,
     /// Random. A new one begins a new dump.
-    dump: u64,
+    pub(super) dump: u64,
     /// From 0. The last one may be read again.
-    chunk: u64,
+    pub(super) chunk: u64,
     #[serde(default, skip_serializing_if = "is_default")]
-    fetch: Fetch,
+    pub(super) fetch: Fetch,
     #[serde(default, skip_serializing_if = "is_default")]
-    part: Part,
+    pub(super) part: Part,
 }
 
 /// What a dump is made of.
@@ -88,12 +85,6 @@ pub(super) struct Remote {
     from: NodeId,
     next: Read,
     age: Age,
-}
-
-struct Serving {
-    dump: u64,
-    reads: mpsc::Sender<(u64, Reply)>,
-    task: AbortHandle,
 }
 
 impl Dump {
@@ -176,50 +167,11 @@ impl Remote {
     }
 }
 
-/// Answers the peers that read dumps of this server's data.
-pub(super) async fn serve(source: Source, mut asked: mpsc::Receiver<Asked>) {
-    let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
-    while let Some((peer, frame, reply)) = asked.recv().await {
-        while tasks.try_join_next().is_some() {}
-        let Ok(Read { backup, dump, chunk, fetch, part }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
-            continue;
-        };
-        let (state, me) = (source.context.state(), source.context.me);
-        let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
-        let (may_read, is_source) = match part {
-            Part::Data => (true, state.backup_sources(&backup, peer).contains(&me)),
-            Part::Stored => (state.backups_proven_by(&backup, peer).contains(&me), true),
-            Part::Description | Part::Code | Part::Images => {
-                (!state.site.backups.contains_key(&backup), state.has_release(me))
-            }
-        };
-        if !may_read || !state.backup_servers(&backup).contains(&peer) {
-            reply.send(failed("the site does not let this server read this data"));
-            continue;
-        }
-        if is_new && (chunk > 0 || !is_source) {
-            reply.send(failed("its agent has restarted, or its copy is not current"));
-            continue;
-        }
-        if is_new {
-            let (reads, receiver) = mpsc::channel(1);
-            let source = source.clone();
-            let task = tasks.spawn(async move {
-                let dump = if part == Part::Data {
-                    source.dump(&backup, fetch).await
-                } else {
-                    source.part(&backup, part).await
-                };
-                send(dump, state.version, receiver).await
-            });
-            all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
-        }
-        // The peer sees a dropped request, and tries again.
-        drop(all.get(&peer).map(|serving| serving.reads.try_send((chunk, reply))));
-    }
-}
-
-async fn send(dump: Result<Dump, Error>, version: MeshVersion, mut reads: mpsc::Receiver<(u64, Reply)>) {
+pub(super) async fn send(
+    dump: Result<Dump, Error>,
+    version: MeshVersion,
+    mut reads: mpsc::Receiver<(u64, Reply)>,
+) {
     let (sender, mut frames) = mpsc::channel(1);
     let produce = async {
         let ended = async {
@@ -262,7 +214,7 @@ async fn send(dump: Result<Dump, Error>, version: MeshVersion, mut reads: mpsc::
     }
 }
 
-fn failed(why: &str) -> Vec<u8> {
+pub(super) fn failed(why: &str) -> Vec<u8> {
     encode(&Chunk::Failed(bounded_text(why)))
 }
 

@@ -12,8 +12,9 @@ use stead_proto::features::files::standstill::Age;
 use stead_proto::id::Name;
 use tokio::sync::mpsc;
 
-use super::offer::{Offer, Offered, Snapshot};
+use super::offer::{Offer, Offered};
 use super::pin::{Pin, Saved};
+use super::snapshot::Snapshot;
 use super::tar_stream;
 use crate::base::sys;
 
@@ -124,7 +125,9 @@ impl Request<'_> {
                 return Err(io::Error::other("it gets no snapshot of all files. `stead status` says why"));
             }
             let reserve = offer.lock().reserve;
-            if saved.reserve(offer, &pin.snapshot, reserve) {
+            if saved.reserve(&pin.snapshot, reserve, |path, block, bytes| {
+                offer.block(&pin.snapshot, path, block, bytes)
+            }) {
                 pin.keep(saved);
                 return Ok((pin, age));
             }

@@ -3,7 +3,7 @@
 //! **Invariant.** A peer gets only blocks whose hashes it has named, and of the directory only from files that a snapshot lists.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -17,9 +17,10 @@ use stead_proto::id::NodeId;
 use super::accounts::Accounts;
 use super::disk;
 use super::history::History;
-use super::manifest::{self, Block, Difference, Hash, Manifest};
-use super::pin::{Pins, Reserve};
+use super::manifest::{self, Block, Difference, Hash, Inode, Manifest};
+use super::pin::{Pin, Pins, Reserve};
 use super::scope::Scope;
+use super::snapshot::Snapshot;
 use super::spool::Spool;
 use crate::base::random;
 use crate::features::files::messages::{
@@ -54,18 +55,6 @@ pub(super) struct Offered {
     pub(super) has_older_part: bool,
     pub(super) pins: Pins,
     pub(super) reserve: Reserve,
-}
-
-#[derive(Clone)]
-pub(super) struct Snapshot {
-    pub(super) version: Version,
-    pub(super) manifest: Arc<Manifest>,
-    pub(super) top: Arc<File>,
-    /// When the directory last equalled it.
-    pub(super) seen_at: Instant,
-    pub(super) scope: Scope,
-    /// Whether the application may write to the directory.
-    pub(super) is_original: bool,
 }
 
 /// A manifest on its way.
@@ -118,6 +107,33 @@ impl Offer {
     ) -> Option<Vec<u8>> {
         let place = BlockAt { path: path.clone(), number, bytes, hash: hash.0 };
         self.spool.get(hash).or_else(|| self.read(snapshot, &place))
+    }
+
+    /// A block that a backup reads.
+    pub(super) fn pinned_block(
+        &self,
+        pin: &Pin,
+        path: &FilePath,
+        inode: &Inode,
+        block: Block,
+    ) -> io::Result<Vec<u8>> {
+        let (number, hash) = block;
+        let bytes = inode.block_bytes(number);
+        let find = || pin.saved_block(hash, bytes).or_else(|| self.block(&pin.snapshot, path, block, bytes));
+        if let Some(data) = find() {
+            return Ok(data);
+        }
+        // A switch may have just saved it, or may be replacing the name of its file.
+        let _no_switch = self.lock_switch();
+        if let Some(data) = find() {
+            return Ok(data);
+        }
+        if pin.snapshot.is_original {
+            self.lock().reserve = Reserve::Everything;
+        }
+        let why =
+            "it has changed during the backup, and no copy was kept. If that repeats, free some space there";
+        Err(disk::at(path.as_bytes(), &io::Error::other(why)))
     }
 
     pub(in crate::features::files) fn answer(&self, peer: NodeId, question: &Question) -> Answer {

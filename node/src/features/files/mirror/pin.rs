@@ -22,9 +22,9 @@ use stead_proto::features::files::FilePath;
 use stead_proto::limits::DAY_MS;
 
 use super::disk;
-use super::manifest::{BLOCK_BYTES, Block, Hash, Inode, Manifest};
-use super::offer::{Offer, Snapshot};
-use super::tar_stream::order_of;
+use super::manifest::{BLOCK_BYTES, Block, Hash, Manifest};
+use super::members::order_of;
+use super::snapshot::Snapshot;
 use crate::base::clock;
 use crate::base::disk::ensure_room;
 use crate::features::files::tree::length;
@@ -68,36 +68,8 @@ impl Pin {
         Self { snapshot, saved: Mutex::new(Saved::new(home)) }
     }
 
-    pub(super) fn block(
-        &self,
-        offer: &Offer,
-        path: &FilePath,
-        inode: &Inode,
-        block: Block,
-    ) -> io::Result<Vec<u8>> {
-        let (number, hash) = block;
-        let bytes = inode.block_bytes(number);
-        let find = || {
-            let saved = self.lock().get(hash, bytes);
-            saved.or_else(|| offer.block(&self.snapshot, path, block, bytes))
-        };
-        if let Some(data) = find() {
-            return Ok(data);
-        }
-        // A switch may have just saved it, or may be replacing the name of its file.
-        let _no_switch = offer.lock_switch();
-        if let Some(data) = find() {
-            return Ok(data);
-        }
-        if self.snapshot.is_original {
-            offer.lock().reserve = Reserve::Everything;
-        }
-        Err(disk::at(
-            path.as_bytes(),
-            &io::Error::other(
-                "it has changed during the backup, and no copy was kept. If that repeats, free some space there",
-            ),
-        ))
+    pub(super) fn saved_block(&self, hash: Hash, bytes: u64) -> Option<Vec<u8>> {
+        self.lock().get(hash, bytes)
     }
 
     /// Takes what was saved beforehand.
@@ -165,7 +137,12 @@ impl Saved {
 
     /// Saves files of the holder's snapshot, the newest first, as far as there is room. Returns `false` if one has changed already.
     /// A later snapshot then needs only the blocks that differ.
-    pub(super) fn reserve(&mut self, offer: &Offer, snapshot: &Snapshot, reserve: Reserve) -> bool {
+    pub(super) fn reserve(
+        &mut self,
+        snapshot: &Snapshot,
+        reserve: Reserve,
+        read: impl Fn(&FilePath, Block, u64) -> Option<Vec<u8>>,
+    ) -> bool {
         let mut files = Vec::from_iter(snapshot.manifest.files());
         files.sort_by_key(|(_, inode)| Reverse(inode.modified));
         let yesterday_unix_ms = clock::unix_ms().saturating_sub(DAY_MS);
@@ -182,8 +159,7 @@ impl Saved {
                 if self.has(hash) {
                     continue;
                 }
-                let Some(data) = offer.block(snapshot, path, (number, hash), inode.block_bytes(number))
-                else {
+                let Some(data) = read(path, (number, hash), inode.block_bytes(number)) else {
                     has_all = false;
                     continue;
                 };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use sha2::{Digest as _, Sha256};
 
 use super::manifest::Kind;
-use super::tar_stream::Member;
+use super::members::Member;
 use crate::base::attributes::{ACCESS_LISTS, ACL_GROUP, ACL_HEADER, ACL_USER};
 use crate::base::text::hex;
 

@@ -4,15 +4,13 @@
 //!
 //! **Invariant.** An unchanged entry gives the same bytes in each archive, so restic stores it once.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use stead_proto::features::files::FilePath;
 use tar::{EntryType, Header};
 
 use super::accounts::Accounts;
-use super::manifest::{Entry, Inode, Kind, Manifest, offset_of};
+use super::manifest::{Inode, Kind, offset_of};
+use super::members::{Member, members_of};
 use super::offer::Offer;
 use super::pin::Pin;
 use super::proof;
@@ -25,27 +23,9 @@ const ACL_OWNER: u8 = 1;
 const ACL_OWNING_GROUP: u8 = 4;
 const ACL_MASK: u8 = 16;
 
-/// One name in the archive.
-pub(super) struct Member<'a> {
-    /// Such as `./a/b`.
-    pub(super) name: Vec<u8>,
-    pub(super) inode: &'a Inode,
-    /// Where the manifest has the inode. `None` for the top directory.
-    pub(super) source: Option<&'a FilePath>,
-    /// The earlier member that has the content.
-    pub(super) link_to: Option<Vec<u8>>,
-    path: Option<&'a FilePath>,
-}
-
 /// The records of a pax header.
 #[derive(Default)]
 struct Records(Vec<u8>);
-
-/// What is in a directory follows it at once. Otherwise `tar` would set the directory's time too early.
-pub(super) fn order_of(first: &FilePath, second: &FilePath) -> Ordering {
-    let is_slash = |byte: &u8| *byte == b'/';
-    first.as_bytes().split(is_slash).cmp(second.as_bytes().split(is_slash))
-}
 
 /// Owners get the names in `accounts`.
 pub(super) fn write(offer: &Offer, pin: &Pin, accounts: &Accounts, out: &mut impl Write) -> io::Result<()> {
@@ -60,32 +40,6 @@ pub(super) fn write(offer: &Offer, pin: &Pin, accounts: &Accounts, out: &mut imp
         write_member(offer, pin, member, accounts, out)?;
     }
     out.write_all(&[0; 2 * RECORD_BYTES])
-}
-
-/// An archive has no socket, and each name of a pipe as a pipe of its own.
-fn members_of(manifest: &Manifest) -> Vec<Member<'_>> {
-    let mut entries = Vec::from_iter(&manifest.entries);
-    entries.sort_by(|(first, _), (second, _)| order_of(first, second));
-    let linked = manifest.hard_links();
-    let mut first_names = BTreeMap::<&FilePath, Vec<u8>>::new();
-    let top = Member { name: b".".into(), inode: &manifest.top, source: None, link_to: None, path: None };
-    let mut members = vec![top];
-    for (path, entry) in entries {
-        let source = match entry {
-            Entry::Inode(_) => path,
-            Entry::HardLink(first) => first,
-        };
-        let Some(inode) = manifest.inode(source.as_bytes()).filter(|inode| inode.kind != Kind::Socket) else {
-            continue;
-        };
-        let name = [b"./", path.as_bytes()].concat();
-        let link_to = first_names.get(source).cloned();
-        if link_to.is_none() && linked.contains_key(source) && inode.kind != Kind::Pipe {
-            first_names.insert(source, name.clone());
-        }
-        members.push(Member { name, inode, source: Some(source), link_to, path: Some(path) });
-    }
-    members
 }
 
 fn write_member(
@@ -140,7 +94,7 @@ fn write_member(
     let Some(source) = source else { return Ok(()) };
     for block in &inode.blocks {
         // Only the last block of a file can need padding.
-        out.write_all(&padded(pin.block(offer, source, inode, *block)?))?;
+        out.write_all(&padded(offer.pinned_block(pin, source, inode, *block)?))?;
     }
     Ok(())
 }
