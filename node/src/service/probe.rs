@@ -49,7 +49,7 @@ pub(super) async fn probe(
     let late_after = usual.saturating_mul(LATE_FACTOR).clamp(LATE_AFTER_MIN.min(limit), limit);
     let may_repeat =
         service.job.is_some() && matches!(service.check, Check::Http { .. }) && late_after < limit;
-    let answer = async {
+    let answer = Box::pin(async {
         // After an error, the command tells a failure of this node from one of the job.
         if let Some(job) = service.job_without_own_check()
             && let Ok(probed) = job_check::run(job).await
@@ -61,7 +61,7 @@ pub(super) async fn probe(
             result = run(&service.check, fronts) => result,
             result = repeat(&service.check, fronts, late_after, doubt), if may_repeat => result,
         }
-    };
+    });
     let Ok(result) = timeout(limit, answer).await else {
         let late = started.elapsed().saturating_sub(limit);
         return if late > TIMER_LATE_MAX {
