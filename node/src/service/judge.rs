@@ -168,7 +168,7 @@ impl Judge {
 
     /// Ends as soon as an application is not known to live.
     pub(super) async fn doubt(&self) {
-        while self.look().await.is_some_and(|finding| finding.life == Life::Alive) {
+        while Box::pin(self.look()).await.is_some_and(|finding| finding.life == Life::Alive) {
             sleep(DOUBT_EVERY).await;
         }
     }
