@@ -11,7 +11,7 @@ use stead_deploy::lab::overlap::{Entitled, overlap};
 use stead_deploy::lab::tap::{Answer, Capture, RECORDS_MAX, Tap};
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
 use stead_deploy::lab::{Lab, LabHost, Topology, now};
-use stead_proto::time::Span;
+use stead_proto::time::{Instant, Span};
 use stead_test_attribute::needs;
 
 const TOLERANCE_MS: u64 = 20;
@@ -109,12 +109,32 @@ fn served_again(visitor: &Visitor) {
     });
 }
 
+/// A fault begins at some moment within the call that makes it, and ends within the call that heals it. Either call may take long.
+struct Fault {
+    begun_at: Instant,
+    shortest: Span,
+    longest: Span,
+}
+
+fn fault_of_300_ms<T>(subject: &mut T, make: impl Fn(&mut T), heal: impl Fn(&mut T)) -> Fault {
+    let begun_at = now();
+    make(subject);
+    let made_at = now();
+    thread::sleep(Duration::from_millis(300));
+    let shortest = now().since(made_at);
+    heal(subject);
+    Fault { begun_at, shortest, longest: now().since(begun_at) }
+}
+
 /// The tolerance grows by the visitor's own scheduling delay on a busy machine.
-fn assert_alike(what: &str, measured: Span, fault: Span, visits: &[Visit]) {
+fn assert_alike(what: &str, measured: Span, fault: &Fault, visits: &[Visit]) {
     let late = visits.iter().map(|visit| visit.late).max().unwrap();
-    println!("{what}: measured {measured}, fault {fault}, {} visits, at most {late} late", visits.len());
-    let wrong_ms = measured.as_ms().abs_diff(fault.as_ms());
-    assert!(wrong_ms <= TOLERANCE_MS + late.as_ms(), "{what}: {measured} instead of {fault}, {late} late");
+    let Fault { shortest, longest, .. } = fault;
+    let figures = format!("{what}: measured {measured}, fault {shortest} to {longest}, at most {late} late");
+    println!("{figures}");
+    let tolerance_ms = TOLERANCE_MS + late.as_ms();
+    assert!(measured.as_ms() + tolerance_ms >= shortest.as_ms(), "{figures}");
+    assert!(measured.as_ms() <= longest.as_ms() + tolerance_ms, "{figures}");
 }
 
 #[needs(namespaces)]
@@ -126,34 +146,25 @@ fn an_outage_of_300_ms_is_measured_within_20_ms() {
         let mut site = site(&lab, 0, &directory);
         let visitor = visiting(&lab);
 
-        let cut_at = now();
-        lab.partition(&[&[LabHost::Visitor], &[LabHost::Node(0)]]).unwrap();
-        thread::sleep(Duration::from_millis(300));
-        lab.heal_all().unwrap();
-        let cut_for = now().since(cut_at);
+        let cut = fault_of_300_ms(
+            &mut lab,
+            |lab| lab.partition(&[&[LabHost::Visitor], &[LabHost::Node(0)]]).unwrap(),
+            |lab| lab.heal_all().unwrap(),
+        );
         served_again(&visitor);
         let visits = visitor.so_far().visits;
         let [outage] = outages(&visits)[..] else { panic!("{:?}", outages(&visits)) };
-        assert_alike("cut cable, as an outage", outage.length().unwrap(), cut_for, &visits);
+        assert_alike("cut cable, as an outage", outage.length().unwrap(), &cut, &visits);
 
-        let stopped_at = now();
-        site.stop().unwrap();
-        thread::sleep(Duration::from_millis(300));
-        site.cont().unwrap();
-        let stopped_for = now().since(stopped_at);
+        let stop = fault_of_300_ms(&mut site, |site| site.stop().unwrap(), |site| site.cont().unwrap());
         served_again(&visitor);
         let visit_log = visitor.stop().unwrap();
         let paused: Vec<_> = silences(&visit_log.visits, Span::from_ms(100))
             .into_iter()
-            .filter(|gap| gap.until.is_some_and(|until| until > stopped_at))
+            .filter(|gap| gap.until.is_some_and(|until| until > stop.begun_at))
             .collect();
         let [silence] = paused[..] else { panic!("{paused:?}") };
-        assert_alike(
-            "stopped server, as a silence",
-            silence.length().unwrap(),
-            stopped_for,
-            &visit_log.visits,
-        );
+        assert_alike("stopped server, as a silence", silence.length().unwrap(), &stop, &visit_log.visits);
 
         let good = Outcome::Ok { status: 200, served_by: Some("web-0".into()) };
         assert!(visit_log.visits.iter().any(|visit| visit.outcome == good));
