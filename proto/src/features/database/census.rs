@@ -26,16 +26,37 @@ pub enum Content {
     Full,
 }
 
+/// How much of what the primary had is in a newcomer.
+#[derive(Default)]
+struct Share {
+    found: u64,
+    expected: u64,
+}
+
 impl Content {
     /// `before` is `None` if the primary's rows were never counted.
     #[must_use]
     pub fn of(newcomer: &Census, before: Option<&Census>) -> Self {
-        let (mut expected, mut found) = (0, 0);
-        for (table, rows) in before.into_iter().flatten() {
-            expected += u64::from(*rows);
-            found += u64::from(newcomer.get(table).copied().unwrap_or(0).min(*rows));
+        let mut rows = Share::default();
+        // An image may bring long lists of its own, such as all countries. Beside those, a young site's rows hardly count.
+        let mut tables = Share::default();
+        for (table, expected) in before.into_iter().flatten() {
+            let found = newcomer.get(table).copied().unwrap_or(0);
+            rows.add(found, *expected);
+            tables.add(found, (*expected).min(1));
         }
         let has_rows = newcomer.values().any(|rows| *rows > 0);
-        if has_rows && 100 * found >= FULL_PERCENT_MIN * expected { Self::Full } else { Self::Lacking }
+        if has_rows && rows.is_full() && tables.is_full() { Self::Full } else { Self::Lacking }
+    }
+}
+
+impl Share {
+    fn add(&mut self, found: u32, expected: u32) {
+        self.found += u64::from(found.min(expected));
+        self.expected += u64::from(expected);
+    }
+
+    const fn is_full(&self) -> bool {
+        100 * self.found >= FULL_PERCENT_MIN * self.expected
     }
 }

@@ -31,15 +31,18 @@ struct Scene {
 fn only_a_newcomer_with_most_of_the_rows_is_full() {
     let census =
         |tables: &[(&str, u32)]| Census::from_iter(tables.iter().map(|(name, rows)| ((*name).into(), *rows)));
-    let before = census(&[("settings", 100), ("posts", 400), ("cache", 50), ("unused", 0)]);
+    let before = census(&[("settings", 100), ("posts", 400), ("users", 2), ("cache", 50), ("unused", 0)]);
     for (newcomer, content) in [
         (census(&[]), Content::Lacking),
         (census(&[("settings", 100), ("posts", 1)]), Content::Lacking),
         (census(&[("settings", 1_000), ("of another site", 1_000)]), Content::Lacking),
-        (census(&[("settings", 100), ("posts", 390)]), Content::Full),
+        (census(&[("settings", 100), ("posts", 390), ("users", 2)]), Content::Full),
     ] {
         assert_eq!(Content::of(&newcomer, Some(&before)), content, "{newcomer:?}");
     }
+    let young = census(&[("countries", 250), ("migrations", 80), ("users", 2), ("orders", 9)]);
+    let of_its_image = census(&[("countries", 250), ("migrations", 80), ("users", 0), ("orders", 0)]);
+    assert_eq!(Content::of(&of_its_image, Some(&young)), Content::Lacking);
     assert_eq!(Content::of(&census(&[("posts", 0)]), None), Content::Lacking);
     assert_eq!(Content::of(&census(&[("posts", 1)]), None), Content::Full);
 }
