@@ -263,11 +263,18 @@ fn a_switchover_keeps_unlogged_tables(lab: &mut DatabaseLab) -> anyhow::Result<(
     lab.sql(primary, "create unlogged table baskets (id serial primary key)")?;
     lab.sql(primary, "create unlogged table items (basket int references baskets)")?;
     lab.sql(primary, "insert into baskets default values; insert into items values (1)")?;
+    lab.sql(
+        primary,
+        "create unlogged table hens (id int primary key, egg int); create unlogged table eggs (id int primary key, hen int references hens);
+         alter table hens add foreign key (egg) references eggs; insert into hens values (1); insert into eggs values (1, 1)",
+    )?;
     lab.move_to(copy)?;
     let unlogged = "select count(*) from pg_class where relkind = 'r' and relpersistence = 'u'";
-    lab.until("the tables are unlogged again", |lab| Ok((lab.sql(copy, unlogged)? == "2").then_some(())))?;
+    lab.until("the tables are unlogged again", |lab| Ok((lab.sql(copy, unlogged)? == "4").then_some(())))?;
     ensure!(lab.sql(copy, "select count(*) from baskets join items on basket = id")? == "1");
-    lab.sql(copy, "drop table items, baskets").map(drop)
+    ensure!(lab.sql(copy, "select count(*) from hens join eggs on hen = hens.id")? == "1");
+    ensure!(lab.sql(copy, "update hens set egg = 2").is_err(), "the circle has lost a key");
+    lab.sql(copy, "drop table items, baskets, hens, eggs").map(drop)
 }
 
 fn restarts_of_agents_cut_no_session(lab: &mut DatabaseLab) -> anyhow::Result<()> {

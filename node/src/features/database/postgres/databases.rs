@@ -23,54 +23,74 @@ done"#;
 
 const PRINT_POSITION: &str = "psql -XwAt -c 'select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_insert_lsn() end'";
 
-/// Tables can refer to each other, and a logged one only to logged ones. So this repeats until nothing changes.
-const MAKE_LOGGED: &str = "
+/// The variables of the next two scripts.
+const DECLARE: &str = "
 do $$
 declare
-  names text[] := array(select oid::regclass::text from pg_class where relpersistence = 'u' and relkind in ('r', 'S'));
-  earlier text[] := nullif(current_setting('stead.unlogged', true), '');
-  relation record;
-  has_changed boolean := names <> '{}';
-begin
-  perform set_config('lock_timeout', '5s', true), set_config('synchronous_commit', 'local', true);
-  if has_changed then
-    execute format('alter database %I set stead.unlogged = %L', current_database(), earlier || names);
-  end if;
-  while has_changed loop
-    has_changed := false;
-    for relation in select oid::regclass as name, relkind from pg_class where relpersistence = 'u' and relkind in ('r', 'S') loop
-      begin
-        execute format('alter %s %s set logged', case relation.relkind when 'S' then 'sequence' else 'table' end, relation.name);
-        has_changed := true;
-      exception when others then
-        raise warning '% stays unlogged: %', relation.name, sqlerrm;
-      end;
-    end loop;
-  end loop;
-end $$";
-
-/// It gives way to the application's locks, and is tried again later. A table that a logged one now refers to stays logged.
-const MAKE_UNLOGGED: &str = "
-do $$
-declare
-  names text[] := nullif(current_setting('stead.unlogged', true), '');
+  names text[];
+  persistence text;
   relation record;
   has_changed boolean := true;
+  left_over oid[];
+  drop_keys text[];
+  add_keys text[];
+  command text;
 begin
+  perform set_config('synchronous_commit', 'local', true);";
+
+const MAKE_LOGGED: &str = "
+  persistence := 'logged';
+  names := array(select oid::regclass::text from pg_class where relpersistence = 'u' and relkind in ('r', 'S'));
+  if names = '{}' then return; end if;
+  perform set_config('lock_timeout', '5s', true);
+  execute format('alter database %I set stead.unlogged = %L', current_database(),
+    nullif(current_setting('stead.unlogged', true), '')::text[] || names);";
+
+/// It gives way to the application's locks, and is tried again later.
+const MAKE_UNLOGGED: &str = "
+  persistence := 'unlogged';
+  names := nullif(current_setting('stead.unlogged', true), '');
   if names is null then return; end if;
-  perform set_config('lock_timeout', '500ms', true), set_config('synchronous_commit', 'local', true);
+  perform set_config('lock_timeout', '500ms', true);
+  execute format('alter database %I reset stead.unlogged', current_database());";
+
+/// Gives the relations in `names` that `persistence`. A logged table may refer only to logged ones, so this repeats until nothing
+/// changes. What is left then refers to each other in a circle, and changes without those keys. If a table outside the circle is in the
+/// way, it stays as it is. So does a table that cannot be made logged, since the move goes on.
+const CHANGE_PERSISTENCE: &str = "
+  left_over := array(select oid from pg_class
+    where oid::regclass::text = any (names) and relpersistence = case persistence when 'logged' then 'u' else 'p' end);
   while has_changed loop
     has_changed := false;
-    for relation in select oid::regclass as name, relkind from pg_class where relpersistence = 'p' and oid::regclass::text = any (names) loop
+    for relation in select oid, relkind from pg_class where oid = any (left_over) loop
       begin
-        execute format('alter %s %s set unlogged', case relation.relkind when 'S' then 'sequence' else 'table' end, relation.name);
+        execute format('alter %s %s set %s', case relation.relkind when 'S' then 'sequence' else 'table' end, relation.oid::regclass, persistence);
+        left_over := array_remove(left_over, relation.oid);
         has_changed := true;
       exception when invalid_table_definition or object_not_in_prerequisite_state then
         null;
+      when others then
+        if persistence = 'unlogged' then raise; end if;
       end;
     end loop;
   end loop;
-  execute format('alter database %I reset stead.unlogged', current_database());
+  if left_over = '{}' then return; end if;
+  select array_agg(format('alter table %s drop constraint %I', conrelid::regclass, conname)),
+         array_agg(format('alter table %1$s add constraint %2$I %3$s; comment on constraint %2$I on %1$s is %4$L',
+           conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint')))
+    into drop_keys, add_keys
+    from pg_constraint where contype = 'f' and conrelid = any (left_over) and confrelid = any (left_over);
+  begin
+    foreach command in array drop_keys || array(
+      select format('alter table %s set %s', oid::regclass, persistence) from pg_class where oid = any (left_over) and relkind = 'r'
+    ) || add_keys loop
+      execute command;
+    end loop;
+  exception when invalid_table_definition or object_not_in_prerequisite_state then
+    null;
+  when others then
+    if persistence = 'unlogged' then raise; end if;
+  end;
 end $$";
 
 const HAS_LOGGED: &str = "select exists (select from pg_db_role_setting, unnest(setconfig) s where setrole = 0 and s like 'stead.unlogged=%')";
@@ -118,7 +138,7 @@ impl Postgres {
         }
         self.restoring.shutdown().await;
         let _ = self.query(sql::END_SESSIONS, QUICK).await;
-        if let Some(command) = self.shell(IN_EACH, MAKE_LOGGED)
+        if let Some(command) = self.shell(IN_EACH, &[DECLARE, MAKE_LOGGED, CHANGE_PERSISTENCE].concat())
             && let Err(error) = program::run(command, "", SLOW, drop).await
         {
             tracing::warn!(
@@ -133,7 +153,7 @@ impl Postgres {
         while self.restoring.try_join_next().is_some() {}
         if self.restoring.is_empty()
             && self.query(HAS_LOGGED, self.patience).await? == "t"
-            && let Some(command) = self.shell(IN_EACH, MAKE_UNLOGGED)
+            && let Some(command) = self.shell(IN_EACH, &[DECLARE, MAKE_UNLOGGED, CHANGE_PERSISTENCE].concat())
         {
             self.restoring.spawn(program::run(command, "", SLOW, drop));
         }
