@@ -11,6 +11,7 @@ use stead_test_attribute::needs;
 
 use crate::databases::{PROGRAM, run, run_with};
 
+const HAS_SIGNAL: &str = "test -e \"$PGDATA/standby.signal\"";
 const LACKS_ROWS: &str = "lacks the site's rows";
 
 #[needs(root, "pg_lsclusters")]
@@ -67,7 +68,16 @@ fn postgresql_keeps_its_rows_through_a_restart_a_restore_and_a_reload() {
         // It acknowledges nothing alone before its next start is read-only.
         lab.server(0)?.kill()?;
         lab.sql(1, "insert into entries values (4, 2)")?;
-        lab.server(1)?.shell("test -e \"$PGDATA/standby.signal\"").map(drop)
+        lab.server(1)?.shell(HAS_SIGNAL)?;
+
+        // Even so, the operator's own restart keeps unlogged rows.
+        lab.sql(1, "create unlogged table sessions as select generate_series(1, 50)")?;
+        lab.server(1)?.shell("pg_ctl stop")?;
+        until_it_would_start_writable(lab, 1)?;
+        lab.server(1)?.shell("pg_ctl start --log /dev/null")?;
+        ensure!(lab.sql(1, "select count(*) from sessions")? == "50");
+        lab.until("its next start is read-only again", |lab| lab.server(1)?.shell(HAS_SIGNAL).map(Some))?;
+        lab.sql(1, "insert into entries values (4, 3)").map(drop)
     });
 }
 

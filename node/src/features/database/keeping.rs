@@ -247,6 +247,9 @@ impl Keeping {
             if let Some(hook) = &hook {
                 hook.follow(is_primary, seen.stage, action.as_ref());
             }
+            if spec.is_direct {
+                self.follow_orderly_restart(installed, seen.stage, action.as_ref());
+            }
             let is_restarting = is_primary && seen.stage != Stage::Primary && self.stops.is_restarting();
             let usual_pause = if is_restarting { LOOK_OFTEN } else { LOOK_EVERY };
             let pause = if is_urgent || action.is_some() { LOOK_SOON } else { usual_pause };
@@ -294,6 +297,17 @@ impl Keeping {
             let _ = hook.remove().await;
         }
         end
+    }
+
+    /// Call it before each action.
+    fn follow_orderly_restart(&self, installed: &mut Installed, stage: Stage, action: Option<&Action>) {
+        let Installed::Postgres(postgres) = installed else { return };
+        let is_stopped_by_agent = matches!(action, Some(Action::Stop | Action::Kill));
+        if !self.is_primary || is_stopped_by_agent || *self.shared.is_shutting_down.borrow() {
+            postgres.forbid_orderly_restart();
+        } else if stage == Stage::Primary {
+            postgres.allow_orderly_restart();
+        }
     }
 
     /// Adds what the database's driver does not know.

@@ -13,6 +13,7 @@
 //! - DB4. The database always starts read-only, and writes only after a new entry. A crash makes commits visible that no
 //!   copy has, so the application is kept out until then. Without the relay, a PostgreSQL whose commits wait for a copy starts
 //!   writable instead, because a recovery would empty its unlogged tables. It admits its copies, and so ends a commit, only once none of them is ahead.
+//!   One without such a copy starts writable only if the operator has stopped it under a running agent, which is as if it had run on.
 //! - DB5. A copy that is incomplete, or behind [`Record::floor`], is never promoted.
 //! - DB6. A MariaDB copy confirms commits before it applies them, and forgets those at a restart. It is not promoted
 //!   until it has everything that the primary had afterwards. If it was chosen already, the old primary returns.

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::directory::is_shut_down;
 use super::{Postgres, scripts, sql};
 use crate::features::database::error::Error;
 use crate::features::database::inputs::Inputs;
@@ -110,7 +111,7 @@ impl Postgres {
         // The script takes over a second beside a stopped container. A primary that has marked its data needs neither it nor its lock.
         let marker = Some(Marker { epoch: record.epoch, primary: record.primary });
         // A recovery would empty the unlogged tables, which only a crash may do.
-        let may_write = self.is_direct && self.directory.is_shut_down() && !self.directory.is_guarded();
+        let may_write = self.is_direct && is_shut_down(&self.directory.data) && !self.directory.is_guarded();
         let is_marked = matches!(
             block_in_place(|| self.directory.inspect())?,
             Data::Present { starts_read_only, marker: found, .. } if found == marker && (starts_read_only || may_write)

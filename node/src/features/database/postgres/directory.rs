@@ -1,6 +1,6 @@
 //! PostgreSQL's data directory, as root sees it.
 //!
-//! **Invariant.** Root only reads in the data directory. All changes are made as PostgreSQL's user, in `scripts.rs`.
+//! **Invariant.** Root only reads in the data directory. All changes are made as PostgreSQL's user, in `scripts.rs` and `orderly_restart.rs`.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -117,11 +117,9 @@ impl Directory {
         Self::at(data, Some(self.owner.0), self.cluster)
     }
 
-    /// Whether the last server has ended in order, or is doing so.
-    pub(super) fn is_shut_down(&self) -> bool {
-        let control = read(&self.data.join("global/pg_control")).unwrap_or_default();
-        let state = control.get(STATE_AT..).and_then(|rest| rest.first_chunk().copied());
-        state.is_some_and(|state| STATES_OF_SHUTDOWN.contains(&u32::from_ne_bytes(state)))
+    /// The user and the group of PostgreSQL.
+    pub(super) const fn owner(&self) -> (u32, u32) {
+        self.owner
     }
 
     /// Whether a promotion has left the file with which PostgreSQL refuses to start.
@@ -222,6 +220,18 @@ impl Directory {
     pub(super) fn processes(&self) -> Processes<'_> {
         Processes { data: &self.data, names: ["postgres", "postmaster"] }
     }
+}
+
+/// Whether the last server in this data directory has ended in order, or is writing its last checkpoint.
+pub(super) fn is_shut_down(data: &Path) -> bool {
+    let control = read(&data.join("global/pg_control")).unwrap_or_default();
+    let state = control.get(STATE_AT..).and_then(|rest| rest.first_chunk().copied());
+    state.is_some_and(|state| STATES_OF_SHUTDOWN.contains(&u32::from_ne_bytes(state)))
+}
+
+/// Whether the server in this data directory was told to stop.
+pub(super) fn is_stopping(data: &Path) -> bool {
+    read_text(&data.join("postmaster.pid")).is_some_and(|text| text.lines().nth(7) == Some("stopping"))
 }
 
 /// This server's directory with `pg_ctl`, `psql` and the others. For a container, it is that of Debian's newest package.

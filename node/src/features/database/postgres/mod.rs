@@ -9,6 +9,7 @@ pub(super) mod clusters;
 mod databases;
 mod diagnosis;
 mod directory;
+mod orderly_restart;
 mod scripts;
 mod sessions;
 mod sql;
@@ -42,7 +43,8 @@ use super::startup::Startup;
 use super::stops::Ending;
 use diagnosis::Login;
 pub(crate) use directory::programs_of;
-use directory::{Directory, Postmaster};
+use directory::{Directory, Postmaster, is_shut_down};
+use orderly_restart::OrderlyRestart;
 
 const VERSION_MIN: u16 = 13;
 const CHECK_SETTINGS_EVERY: Duration = Duration::from_secs(5);
@@ -76,6 +78,7 @@ pub(super) struct Postgres {
     login: Login,
     bypass: Bypass,
     startup: Startup,
+    orderly_restart: OrderlyRestart,
     /// Makes tables unlogged again after a move.
     restoring: JoinSet<Result<(), Error>>,
 }
@@ -128,6 +131,7 @@ impl Postgres {
             login: Login::default(),
             bypass: Bypass::of(spec),
             startup: Startup::default(),
+            orderly_restart: OrderlyRestart::default(),
             restoring: JoinSet::new(),
         };
         postgres.platform = postgres.platform().await?;
@@ -146,7 +150,7 @@ impl Postgres {
     pub(super) async fn ending(&self) -> Ending {
         match &self.directory.container {
             Some(container) => Ending::of_container(&container.name).await,
-            None if self.directory.is_shut_down() => Ending::InOrder,
+            None if is_shut_down(&self.directory.data) => Ending::InOrder,
             None => Ending::Unknown,
         }
     }
