@@ -96,10 +96,8 @@ pub fn is_answer_of_proxy(first: Head, stray: Option<Head>, life: Life) -> bool 
     if stray.is_gateway_error() || stray.status == UNAVAILABLE {
         return true;
     }
-    // Nothing gets past this refusal or redirect, so the dead job is all that is known.
-    let is_barrier =
-        stray.status == first.status && (stray.is_refusal() || (300..400).contains(&stray.status));
-    is_barrier && life == Life::Dead
+    // Nothing gets past this refusal, redirect or page for all paths, so the dead job is all that is known.
+    stray.status == first.status && life == Life::Dead
 }
 
 fn is_maintenance(head: Head, page: Page, life: Life) -> bool {
@@ -171,7 +169,8 @@ mod tests {
             (301, Some(301), Life::Dead, true),
             (403, Some(403), Life::Stopped, false),
             (200, Some(404), Life::Dead, false),
-            (200, Some(200), Life::Dead, false),
+            (200, Some(200), Life::Dead, true),
+            (200, Some(200), Life::Stopped, false),
         ] {
             assert_eq!(
                 is_answer_of_proxy(head(first), stray.map(head), life),
