@@ -88,6 +88,20 @@ impl Archive {
         self.0.iter().take_while(move |piece| piece.unix_ms < first_kept)
     }
 
+    /// All that a full disk may cost: the pieces before the newest base that can be restored.
+    #[must_use]
+    pub fn spare(&self) -> &[Piece] {
+        let base = self.unbroken().next().and_then(|chain| chain.first().copied());
+        let place = self.0.iter().position(|piece| Some(piece) == base);
+        self.0.get(..place.unwrap_or(0)).unwrap_or_default()
+    }
+
+    /// The oldest base that is spare, and the log up to the next one.
+    #[must_use]
+    pub fn spare_first(&self) -> &[Piece] {
+        self.spare().chunk_by(|_, next| next.end.is_some()).next().unwrap_or_default()
+    }
+
     /// The chains that lead to the newest usable log, the newest first.
     fn unbroken(&self) -> impl Iterator<Item = Vec<&Piece>> {
         let mut usable = self.chains().rev().filter(|chain| span(chain).is_some()).peekable();
@@ -155,6 +169,21 @@ mod tests {
                 (vec![6, 7], Some([7 * HOUR_MS; 2]))
             );
         }
+    }
+
+    #[test]
+    fn a_full_disk_costs_the_oldest_base_first_and_never_the_last_one_that_can_be_restored() {
+        let mut archive =
+            archive(&[(0, 5, 0), (1, 5, 9), (2, 9, 0), (3, 9, 20), (4, 20, 0), (5, 20, 30), (6, 30, 0)]);
+        let mut given_up = Vec::new();
+        while !archive.spare().is_empty() {
+            let first = archive.spare_first();
+            given_up.push(hours(&Vec::from_iter(first)));
+            let count = first.len();
+            archive.0.drain(..count);
+        }
+        assert_eq!(given_up, [[0, 1], [2, 3]]);
+        assert_eq!(archive.restorable(), Some([5 * HOUR_MS; 2]));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Gives up old snapshots before the disk is full. The site may share it, and a new backup matters more than an old one.
 //!
-//! **Invariant.** The newest snapshot and the last proven one stay. None goes unless that can free a useful amount.
+//! **Invariant.** The newest snapshot, the last proven one, and the newest base with its log stay. None goes unless that can free a useful amount.
 
 use stead_proto::features::backup::{
     BackupStep, Ledger, Obstacle, Snapshot, is_usual_size, spare, spare_first,
@@ -53,16 +53,17 @@ impl Job {
             (book.snapshots.clone(), book.archive.clone())
         };
         let spare = spare(&snapshots, ledger.proven_unix_ms, clock::unix_ms());
-        if spare.is_empty() {
+        if spare.is_empty() && archive.spare().is_empty() {
             return Ok(false);
         }
         let staying = snapshots.iter().filter(|snapshot| !spare.contains(snapshot));
         let mut staying = ids_of(staying);
-        staying.extend(archive.0.iter().map(|piece| piece.id.clone()));
+        staying.extend(archive.0.iter().skip(archive.spare().len()).map(|piece| piece.id.clone()));
         if self.repository.bytes_beyond(&staying).await? < GAIN_BYTES_MIN {
             return Ok(false);
         }
-        let ids = ids_of(spare_first(&spare).into_iter());
+        let mut ids = ids_of(spare_first(&spare).into_iter());
+        ids.extend(archive.spare_first().iter().map(|piece| piece.id.clone()));
         tracing::warn!(backup = %self.name, snapshots = ids.len(), "gave up old snapshots, because the disk is nearly full");
         self.repository.tidy(&ids).await?;
         self.list(ledger).await?;
