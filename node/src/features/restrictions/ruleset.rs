@@ -27,6 +27,14 @@ pub(super) struct Ruleset {
     iptables: BTreeMap<&'static str, String>,
 }
 
+/// What becomes of the rules that limit a rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rates {
+    Kept,
+    /// Far beyond what a measurement sends. Otherwise it would take the late samples for refused.
+    Raised,
+}
+
 impl Ruleset {
     /// Blocks.
     pub(super) fn read() -> Result<Self, Error> {
@@ -58,7 +66,11 @@ impl Ruleset {
     }
 
     /// Loads it into the network namespace of this thread. Blocks.
-    pub(super) fn load(&self) -> Result<(), Error> {
+    pub(super) fn load(&self, rates: Rates) -> Result<(), Error> {
+        let with_rates = |rules: &str| match rates {
+            Rates::Kept => rules.to_owned(),
+            Rates::Raised => rules.lines().map(without_rate_limits).collect(),
+        };
         if self.iptables.values().any(|rules| rules.contains("-m geoip")) {
             return Err(Error::GeoIp);
         }
@@ -66,10 +78,10 @@ impl Ruleset {
             run("ipset", &["restore"], &self.ipsets)?;
         }
         for (variant, rules) in &self.iptables {
-            run(&format!("{variant}-restore"), &["--wait"], rules)?;
+            run(&format!("{variant}-restore"), &["--wait"], &with_rates(rules))?;
         }
         if !self.nftables.is_empty() {
-            run("nft", &["-f", "-"], &self.nftables)?;
+            run("nft", &["-f", "-"], &with_rates(&self.nftables))?;
         }
         Ok(())
     }
@@ -116,7 +128,8 @@ fn portable_nftables(listed: &str, of_iptables: &BTreeSet<String>) -> String {
         let is_ownership = line.starts_with("\tflags ") && line.contains("owner");
         let is_queued = line.split_whitespace().any(|word| word == "queue");
         if is_wanted && !is_ownership && !is_queued {
-            portable += &without_rate_limits(line);
+            portable += line;
+            portable.push('\n');
         }
     }
     portable
@@ -127,12 +140,12 @@ fn portable_iptables(saved: &str) -> String {
     let lines = saved.lines().filter(|line| !line.starts_with('#') && !line.contains("-j NFQUEUE"));
     let portable = |line: &str| match line.rsplit_once(" [") {
         Some((chain, _counters)) if line.starts_with(':') => format!("{chain} [0:0]\n"),
-        Some(_) | None => without_rate_limits(line),
+        Some(_) | None => format!("{line}\n"),
     };
     lines.map(portable).collect()
 }
 
-/// Raises each limit on packets far beyond what a measurement sends. Otherwise it would take the late samples for refused.
+/// See [`Rates::Raised`]. The result ends the line.
 fn without_rate_limits(line: &str) -> String {
     let mut raised = String::new();
     let mut previous = "";

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use stead_proto::features::restrictions::is_plain_name;
-use stead_proto::features::restrictions::ports::{Enforced, Scope, Service};
+use stead_proto::features::restrictions::ports::{Enforced, RateLimit, Scope, Service};
 use stead_proto::features::restrictions::sources::{Family, Range, Sources};
 
 use crate::features::firewall::rules::{BASE_CHAIN, LOCAL_BRIDGES, deletion};
@@ -15,6 +15,11 @@ use crate::kernel::divert::FORWARDER_MARK;
 
 /// The table for all connections. It is loaded at boot, and stays when stead is removed: the server still has the site and the accounts.
 pub(super) const LASTING: &str = "restricted_by_stead";
+
+/// For each family: its name in nftables, and that of its header.
+const FAMILIES: [(Family, &str, &str); 2] = [(Family::Ipv4, "ipv4", "ip"), (Family::Ipv6, "ipv6", "ip6")];
+/// Only the length of a burst can be measured in a moment. ufw admits one in each half minute.
+const BURSTS_PER_MINUTE: u16 = 2;
 
 /// What a table depends on, apart from its rules.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +47,10 @@ pub(super) fn script(table: &str, scope: Scope, all: &[Enforced], around: &Surro
             Service::Tcp(port) => tcp.push(format!("tcp dport {port} goto {name}")),
             Service::Udp(port) => udp.push(format!("udp dport {port} ct state new goto {name}")),
         }
-        write_chain(&mut chains, &name, "", &rules_of_port(rule, around));
+        if let Some(limit) = &rule.admission.rate_limit {
+            write_rate_limit(&mut chains, &name, limit);
+        }
+        write_chain(&mut chains, &name, "", &rules_of_port(&name, rule, around));
     }
     if chains.is_empty() {
         return chains;
@@ -69,7 +77,7 @@ pub(super) fn script(table: &str, scope: Scope, all: &[Enforced], around: &Surro
     format!("{}table inet {table} {{\n{chains}}}\n", deletion(table))
 }
 
-fn rules_of_port(rule: &Enforced, around: &Surroundings) -> Vec<String> {
+fn rules_of_port(name: &str, rule: &Enforced, around: &Surroundings) -> Vec<String> {
     let is_of_site = matches!(rule.service, Service::Tcp(port) if around.public_ports.contains(&port));
     let mut exempt = Vec::new();
     if rule.service == Service::Ssh || is_of_site {
@@ -88,20 +96,43 @@ fn rules_of_port(rule: &Enforced, around: &Surroundings) -> Vec<String> {
             rules.push(condition + refusal);
         }
     }
+    if rule.admission.rate_limit.is_some() {
+        rules.push(format!("jump {name}_rate"));
+    }
     rules.extend(accepting("", &rule.admission.sources));
     rules.push(refusal.into());
     rules
 }
 
+/// The chain `NAME_rate` drops what exceeds the limit, and returns the rest.
+fn write_rate_limit(script: &mut String, name: &str, limit: &RateLimit) {
+    let burst = limit.burst.max(1);
+    let rate = format!("{}/minute burst {burst} packets", u16::from(burst) * BURSTS_PER_MINUTE);
+    let mut rules = matching("", &limit.exempt, "return");
+    for (_, protocol, header) in FAMILIES {
+        let set = format!("{name}_recent_{protocol}");
+        let _ = writeln!(
+            script,
+            "    set {set} {{ type {protocol}_addr; flags dynamic, timeout; timeout 1m; size 65535; }}"
+        );
+        rules.push(format!("update @{set} {{ {header} saddr limit rate over {rate} }} drop"));
+    }
+    write_chain(script, &format!("{name}_rate"), "", &rules);
+}
+
 fn accepting(condition: &str, sources: &Sources) -> Vec<String> {
+    matching(condition, sources, "accept")
+}
+
+fn matching(condition: &str, sources: &Sources, verdict: &str) -> Vec<String> {
     let mut rules = Vec::new();
-    for (family, protocol, header) in [(Family::Ipv4, "ipv4", "ip"), (Family::Ipv6, "ipv6", "ip6")] {
+    for (family, protocol, header) in FAMILIES {
         let ranges = Vec::from_iter(sources.of_family(family));
         if ranges == [family.everybody()] {
-            rules.push(format!("{condition}meta nfproto {protocol} accept"));
+            rules.push(format!("{condition}meta nfproto {protocol} {verdict}"));
         } else if !ranges.is_empty() {
             let set = Vec::from_iter(ranges.iter().map(Range::to_string)).join(", ");
-            rules.push(format!("{condition}{header} saddr {{ {set} }} accept"));
+            rules.push(format!("{condition}{header} saddr {{ {set} }} {verdict}"));
         }
     }
     rules

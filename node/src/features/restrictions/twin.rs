@@ -14,11 +14,12 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
-use stead_proto::features::restrictions::ports::{Admission, Measurement, Service};
+use stead_proto::features::restrictions::ports::{Admission, Measurement, RateLimit, Service};
 use stead_proto::features::restrictions::sources::{Family, Range, Sources, classes, mentions};
 
 use super::network::{Interface, Network, Sockets};
 use super::packet::{Probe, Protocol, passed_probe};
+use super::ruleset::Rates;
 use super::{Error, run};
 use crate::base::sys;
 
@@ -35,6 +36,10 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(20);
 /// A port from here on is that of a passing program, unless the site names it.
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
 const SERVICES_MAX: usize = 64;
+/// A limit that admits so many logins in a row hinders nobody who guesses passwords.
+const BURST_PROBES: usize = 32;
+/// Further classes of addresses count as limited, if one of these is.
+const BURSTS_MAX: usize = 100;
 
 struct Twin<'a> {
     network: &'a Network,
@@ -65,9 +70,7 @@ pub(super) fn measure(
     ssh_port: u16,
     services: &[Service],
 ) -> Result<Measurement, Error> {
-    let work = || {
-        sys::enter_new_network().map_err(Error::of("make a network namespace"))?;
-        let mut twin = Twin::build(network, sockets)?;
+    let mut measurement = on_twin(network, sockets, Rates::Raised, |twin| {
         let mut measurement = Measurement::new();
         for service in services {
             let (protocol, port) = protocol_and_port(*service, ssh_port);
@@ -77,6 +80,25 @@ pub(super) fn measure(
             }
         }
         Ok(measurement)
+    })?;
+    if let Some((_, ssh)) = measurement.iter_mut().find(|(service, _)| *service == Service::Ssh)
+        && !network.ruleset.is_empty()
+    {
+        ssh.rate_limit =
+            on_twin(network, sockets, Rates::Kept, |twin| twin.rate_limit(ssh_port, &ssh.sources))?;
+    }
+    Ok(measurement)
+}
+
+fn on_twin<T: Send>(
+    network: &Network,
+    sockets: &Sockets,
+    rates: Rates,
+    work: impl FnOnce(&mut Twin<'_>) -> Result<T, Error> + Send,
+) -> Result<T, Error> {
+    let work = || {
+        sys::enter_new_network().map_err(Error::of("make a network namespace"))?;
+        work(&mut Twin::build(network, sockets, rates)?)
     };
     // The namespace is that of the thread, and ends with it.
     std::thread::scope(|scope| {
@@ -95,7 +117,7 @@ pub(super) fn listening(sockets: &Sockets, ssh_port: u16, services: &[Service]) 
 
 impl<'a> Twin<'a> {
     /// In the network namespace of this thread, which must be new.
-    fn build(network: &'a Network, sockets: &'a Sockets) -> Result<Self, Error> {
+    fn build(network: &'a Network, sockets: &'a Sockets, rates: Rates) -> Result<Self, Error> {
         let impossible = Sources::from_iter(mentions(IMPOSSIBLE));
         let addresses = network.interfaces.iter().flat_map(|interface| &interface.addresses);
         let local = addresses.map(|(address, bits)| Range::network(*address, *bits));
@@ -111,7 +133,7 @@ impl<'a> Twin<'a> {
         };
         let samples = classes.iter().map(sample).collect();
         let devices = make_interfaces(network)?;
-        network.ruleset.load()?;
+        network.ruleset.load(rates)?;
         // A socket whose address has gone is of no use on the server either.
         let listeners =
             sockets.tcp.iter().filter_map(|at| bind(*at, Type::STREAM, &sockets.tcp).ok()).collect();
@@ -141,6 +163,31 @@ impl<'a> Twin<'a> {
             }
         }
         Ok(admission)
+    }
+
+    /// Sends a burst from each class that is `admitted` at the uplink.
+    fn rate_limit(&mut self, port: u16, admitted: &Sources) -> Result<Option<RateLimit>, Error> {
+        let network = self.network;
+        let Some(uplink) = network.entrances().find(|interface| interface.name == network.uplink) else {
+            return Ok(None);
+        };
+        let samples = self.samples.iter().enumerate().filter_map(|(place, sample)| Some((place, (*sample)?)));
+        let samples = Vec::from_iter(samples.filter(|(_, from)| admitted.contains(*from)).take(BURSTS_MAX));
+        let mut unlimited = BTreeSet::new();
+        let mut burst = 0;
+        for (place, from) in samples {
+            let Some(to) = uplink.addresses_in(Family::of(from)).next() else { continue };
+            let probe = Probe { protocol: Protocol::Tcp, from, to, port };
+            let passed = self.send(&uplink.name, &[(place, probe); BURST_PROBES])?.len();
+            if passed == BURST_PROBES {
+                unlimited.insert(place);
+            } else {
+                // A limit for all addresses together leaves nothing for the later ones.
+                burst = burst.max(passed);
+            }
+        }
+        let exempt = Family::BOTH.into_iter().flat_map(|family| self.ranges_of(family, &unlimited)).collect();
+        Ok(u8::try_from(burst).ok().filter(|burst| *burst > 0).map(|burst| RateLimit { burst, exempt }))
     }
 
     /// A family in which nothing listens says nothing about the operator's will. It is open if the other one is public.

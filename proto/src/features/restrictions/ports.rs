@@ -26,6 +26,17 @@ pub struct Admission {
     pub sources: Sources,
     /// By other interfaces, such as that of a VPN, if they differ.
     pub by_interface: BTreeMap<String, Sources>,
+    /// It is measured only for SSH.
+    #[serde(default)]
+    pub rate_limit: Option<RateLimit>,
+}
+
+/// How many connections one address may open in a row, as with `ufw limit`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimit {
+    pub burst: u8,
+    /// Those that it does not apply to.
+    pub exempt: Sources,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +78,7 @@ pub enum Scope {
 impl Admission {
     #[must_use]
     pub fn everybody() -> Self {
-        Self { sources: Sources::everybody(), by_interface: BTreeMap::new() }
+        Self { sources: Sources::everybody(), ..Self::default() }
     }
 
     #[must_use]
@@ -81,7 +92,13 @@ impl Admission {
     }
 
     fn is_everybody(&self) -> bool {
-        self.sources.is_everybody() && self.by_interface.values().all(Sources::is_everybody)
+        let admits_all = self.sources.is_everybody() && self.by_interface.values().all(Sources::is_everybody);
+        admits_all && self.rate_limit.is_none()
+    }
+
+    /// Whether it lacks a kind of restriction that `other` has.
+    fn is_more_open_than(&self, other: &Self) -> bool {
+        self.is_public() && (!other.is_public() || (self.rate_limit.is_none() && other.rate_limit.is_some()))
     }
 }
 
@@ -100,9 +117,8 @@ impl Restrictions {
         for (service, admission) in measurement {
             let known = self.rule(service);
             let restricted = known.filter(|rule| !rule.admission.is_public());
-            let is_inherited =
-                restricted.is_some_and(|rule| ![origin, Origin::Provisional].contains(&rule.origin));
-            if is_inherited && admission.is_public() {
+            let inherited = known.filter(|rule| ![origin, Origin::Provisional].contains(&rule.origin));
+            if inherited.is_some_and(|rule| admission.is_more_open_than(&rule.admission)) {
                 continue;
             }
             let is_by_operator =
@@ -191,7 +207,7 @@ impl Restrictions {
             }
             let named = firewall.sources(service.ports(site.ssh_port())).flatten();
             let sources = named.map(|prefix| Range::network(prefix.address, prefix.bits)).collect();
-            let admission = Admission { sources, by_interface: BTreeMap::new() };
+            let admission = Admission { sources, ..Admission::default() };
             self.set_rule(PortRule { service, admission, origin: Origin::Earlier, is_by_operator: true });
         }
         self

@@ -2,7 +2,7 @@
 
 use super::accounts::{Account, Accounts, Action, Edit, Loss, losses, surplus};
 use super::outside::{Knock, Outside, Reply, Verdict};
-use super::ports::{Admission, Author, Position, Scope, Service};
+use super::ports::{Admission, Author, Position, RateLimit, Scope, Service};
 use super::sources::{Family, mentions};
 use super::{Credential, Operator, Origin, Restrictions};
 use crate::features::firewall::spec::{Firewall, FirewallRule};
@@ -54,6 +54,21 @@ fn of_several_ports_a_store_may_be_closed_to_everybody_but_not_the_pages() {
 fn a_ban_follows_without_the_operator() {
     let all_but_one = "0.0.0.0-192.0.2.6 192.0.2.8-255.255.255.255 ::/0";
     assert_eq!(after_change(&site(), all_but_one, Author::Unknown), admission(all_but_one));
+}
+
+#[test]
+fn a_limit_on_the_rate_is_enforced_and_inherited_like_any_restriction() {
+    let rate_limit = Some(RateLimit { burst: 5, exempt: mentions(OFFICE).collect() });
+    let limited = Admission { rate_limit, ..admission(EVERYBODY) };
+    let mut first = Restrictions::default();
+    first.take_measurement(vec![(Service::Ssh, limited.clone())], Origin::Server(FIRST), Author::Unknown);
+    let enforced = first.enforced(&Outside::default(), position(&site(), STANDBY));
+    assert_eq!(Vec::from_iter(enforced.iter().map(|rule| &rule.admission)), [&limited]);
+
+    let mut successor = first.inherited();
+    let fresh = vec![(Service::Ssh, admission(EVERYBODY))];
+    successor.take_measurement(fresh, Origin::Server(SUCCESSOR), Author::Unknown);
+    assert_eq!(successor.rule(Service::Ssh).unwrap().admission, limited);
 }
 
 #[test]

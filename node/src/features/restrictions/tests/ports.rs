@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::{TcpListener, UdpSocket};
 
-use stead_proto::features::restrictions::ports::{Admission, Enforced, Measurement, Scope, Service};
+use stead_proto::features::restrictions::ports::{
+    Admission, Enforced, Measurement, RateLimit, Scope, Service,
+};
 use stead_proto::features::restrictions::sources::{Sources, mentions};
 use stead_test_attribute::needs;
 
@@ -83,7 +85,7 @@ fn a_published_port_of_a_container_obeys_the_forward_rules_and_not_the_input_rul
 fn a_port_for_a_vpn_is_open_only_there_by_a_rule_or_by_its_address() {
     let rules = r#"table inet mine { chain input { type filter hook input priority 0; tcp dport 80 iifname != "wg0" drop; }; }"#;
     let measured = measure(&["10.8.0.1:22", "[::]:80"], &[(&NFT, rules)]);
-    let expected = Admission { sources: of(""), by_interface: [("wg0".into(), of(EVERYBODY))].into() };
+    let expected = Admission { by_interface: [("wg0".into(), of(EVERYBODY))].into(), ..Admission::default() };
     for service in [Service::Ssh, WEB] {
         assert!(measured.contains(&(service, expected.clone())), "{service}: {measured:?}");
     }
@@ -114,6 +116,7 @@ fn the_table_of_a_standby_admits_what_was_measured_and_the_operator_and_the_peer
         admission: Admission {
             sources: of("192.0.2.0/24 2001:db8:1::/48"),
             by_interface: [("wg0".into(), of(EVERYBODY))].into(),
+            rate_limit: None,
         },
         scope: Scope::AllConnections,
         is_in_doubt: false,
@@ -137,6 +140,30 @@ fn the_table_of_a_standby_admits_what_was_measured_and_the_operator_and_the_peer
     assert_eq!(sources(&measured, VPN), of("192.0.2.0/24 2001:db8:1::/48"));
     assert_eq!(sources(&measured, Service::Tcp(8_080)), of(EVERYBODY));
     assert_eq!(measured[0].1.by_interface["wg0"], of(EVERYBODY));
+}
+
+#[needs(root, "ip", "nft", "iptables")]
+#[test]
+fn a_limit_on_the_rate_of_logins_is_measured_and_holds_on_the_standby() {
+    let of_ufw = "*filter\n-A INPUT -s 192.0.2.0/24 -j ACCEPT
+-A INPUT -p tcp --dport 22 -m conntrack --ctstate NEW -m recent --set
+-A INPUT -p tcp --dport 22 -m conntrack --ctstate NEW -m recent --update --seconds 30 --hitcount 6 -j REJECT\nCOMMIT\n";
+    let (_, admission) = measure(&["0.0.0.0:22"], &[(&["iptables-nft-restore"], of_ufw)]).remove(0);
+    let limit = RateLimit { burst: 5, exempt: of("192.0.2.0/24") };
+    assert_eq!(admission, Admission { rate_limit: Some(limit), ..Admission::everybody() });
+
+    let rule =
+        Enforced { service: Service::Ssh, admission, scope: Scope::AllConnections, is_in_doubt: false };
+    let operator = vec![[198, 51, 100, 9].into()];
+    let around =
+        Surroundings { uplink: "eth0".into(), ssh_ports: [22].into(), operator, ..Default::default() };
+    let script = table::script("standby", Scope::AllConnections, &[rule], &around);
+    let limit = RateLimit { burst: 5, exempt: of("192.0.2.0/24 198.51.100.9") };
+    assert_eq!(measure(&["[::]:22"], &[(&NFT, &script)])[0].1.rate_limit, Some(limit));
+
+    let for_all_together = "table inet mine { chain input { type filter hook input priority 0; tcp dport 22 limit rate over 3/minute burst 3 packets drop; }; }";
+    let limit = RateLimit { burst: 3, exempt: of("") };
+    assert_eq!(measure(&["[::]:22"], &[(&NFT, for_all_together)])[0].1.rate_limit, Some(limit));
 }
 
 /// `rules` are commands with their input.
