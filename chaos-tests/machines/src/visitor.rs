@@ -139,10 +139,15 @@ impl Visitor {
         Ok(())
     }
 
+    /// The texts that the site has acknowledged, each with the moment of that answer.
+    pub(crate) fn acknowledged(&self) -> impl Iterator<Item = (&str, Instant)> {
+        let answered = self.visits.iter().filter(|visit| visit.result.is_ok());
+        answered.filter_map(|visit| Some((visit.text.as_deref()?, visit.ended)))
+    }
+
     /// Fails unless the server has every text that the site has acknowledged.
     pub(crate) fn check_writes(&self, site: &Site, server: &Shell) -> anyhow::Result<()> {
-        let acknowledged =
-            self.visits.iter().filter(|visit| visit.result.is_ok()).filter_map(|visit| visit.text.as_deref());
+        let acknowledged = self.acknowledged().map(|(text, _)| text);
         check_stored(&Vec::from_iter(acknowledged), site, server)
     }
 }

@@ -325,6 +325,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         cases::SHOP_BEHIND_NGINX_IMAGES,
         protect::busy::play,
     ),
+    on_trixie(
+        "protect-power-cuts",
+        "Ten power cuts under a visitor who writes to every kind of store; none loses more than `stead status` has said",
+        cases::ALL_STORES_IMAGES,
+        protect::power_cuts::play,
+    ),
     // The longest of its group comes first.
     on_trixie(
         "life-deployments",

@@ -73,6 +73,14 @@ pub(crate) const SHOP: Site = Site {
     uploads: "/srv/shop/uploads",
 };
 
+pub(crate) const STORES_PACKAGES: &str = "nginx postgresql python3-django python3-psycopg2 gunicorn sqlite3 mariadb-server python3-pymysql redis-server python3-redis";
+/// It keeps each order in every kind of store.
+pub(crate) const SHOP_WITH_ALL_STORES: Site = Site {
+    image: Image::with("stores", STORES_PACKAGES),
+    install: concat!(include_str!("shop.sh"), include_str!("stores.sh")),
+    ..SHOP
+};
+
 /// It has Valkey too.
 pub(crate) const SHOP_BEHIND_CADDY: Site = Site {
     image: Image::with("caddy", "caddy postgresql python3-django python3-psycopg2 gunicorn valkey-server"),

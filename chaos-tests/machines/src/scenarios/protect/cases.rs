@@ -192,6 +192,11 @@ const SHOP_AND_RSYNC: &str = "nginx postgresql python3-django python3-psycopg2 g
 pub(crate) const LARGE_SHOP_IMAGES: &[Image] =
     &[laptop::IMAGE, SHOP_WITH_RSYNC.image, EMPTY_WITH_RSYNC, SERVER];
 pub(crate) const LARGE_SHOP: Case = native(&SHOP_WITH_RSYNC, &EMPTY_WITH_RSYNC, "/srv/shop/settings.py");
+const EMPTY_FOR_STORES: Image = Image::offering("empty-for-stores", sites::STORES_PACKAGES);
+pub(crate) const ALL_STORES_IMAGES: &[Image] =
+    &[laptop::IMAGE, sites::SHOP_WITH_ALL_STORES.image, EMPTY_FOR_STORES, SERVER];
+pub(crate) const ALL_STORES: Case =
+    native(&sites::SHOP_WITH_ALL_STORES, &EMPTY_FOR_STORES, "/srv/shop/settings.py");
 pub(crate) const WIKI_IMAGES: &[Image] =
     &[laptop::IMAGE, sites::MEDIAWIKI.image, EMPTY_WITHOUT_NGINX, SERVER];
 pub(crate) const WIKI: Case = native(

@@ -14,6 +14,7 @@ pub(super) mod interrupted;
 pub(super) mod large;
 pub(super) mod life;
 pub(super) mod manual;
+pub(super) mod power_cuts;
 mod provider;
 pub(super) mod rehearsed;
 pub(super) mod restored;
