@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use stead_proto::features::release::{Releases, Stored};
-use stead_proto::limits::FREE_BYTES_MIN;
 
 use crate::base::disk;
 
@@ -21,8 +20,7 @@ pub(super) enum Room {
 
 impl Room {
     pub(super) fn on(directory: &Path) -> Self {
-        let is_tight = disk::free_bytes(directory).is_some_and(|free| free < FREE_BYTES_MIN);
-        if is_tight { Self::Tight } else { Self::Enough }
+        if disk::is_tight(directory) { Self::Tight } else { Self::Enough }
     }
 
     pub(super) async fn until_changed(self, directory: &Path) {
