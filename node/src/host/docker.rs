@@ -45,7 +45,7 @@ pub(crate) async fn is_stopped() -> bool {
 /// For those who run the program `docker`.
 pub(crate) async fn ensure_not_stopped() -> io::Result<()> {
     if is_stopped().await {
-        let text = "somebody has stopped Docker. Start it with `systemctl start docker`";
+        let text = "Docker was stopped. Start it with `systemctl start docker`";
         return Err(io::Error::new(io::ErrorKind::NotConnected, text));
     }
     Ok(())

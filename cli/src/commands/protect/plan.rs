@@ -337,7 +337,7 @@ impl Plan {
             self.notes.push(format!("{named} leads to {path} by a link. Make the same link on the standby."));
         }
         if !mirrors.is_empty() {
-            self.notes.push("If a server is lost, so are the last seconds of each mirror: usually up to 10, and more during a backup or for a large, busy store. `stead status` says how many. For a snapshot, stead may pause the application for up to 250 ms.".into());
+            self.notes.push("If a server is lost, so are the last seconds of each mirror: usually up to 10, and more for a large, busy store. `stead status` says how many. For a snapshot, stead may pause the application for up to 250 ms.".into());
         }
         if self.ports.is_empty() {
             self.obstacles.push("Nothing serves visitors on port 80 or 443. For other ports, write site.toml yourself: see docs/deploy.md.".into());
