@@ -70,6 +70,11 @@ pub(crate) fn mesh_directory(context_file: &Path) -> Option<PathBuf> {
     Some(std::path::absolute(context_file).ok()?.parent()?.parent()?.into())
 }
 
+/// The file with which an operator reaches the mesh whose keys are in `directory`.
+pub(crate) fn context_file(directory: &Path) -> PathBuf {
+    directory.join("operator").join("mesh.toml")
+}
+
 /// `$XDG_CONFIG_HOME`, or `$HOME/.config`.
 pub(crate) fn config_home(environment: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let path = |name: &str| environment(name).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -100,9 +105,7 @@ impl SearchPaths {
         }
         let mut looked = vec![self.here.join("mesh.toml")];
         looked.extend(self.config_home.iter().map(|home| home.join("stead").join("mesh.toml")));
-        looked.extend(
-            self.config_home.iter().map(|home| home.join(DEPLOYED).join("operator").join("mesh.toml")),
-        );
+        looked.extend(self.config_home.iter().map(|home| context_file(&home.join(DEPLOYED))));
         looked.push(self.system.join("mesh.toml"));
         if let Some(found) = looked.iter().find(|path| path.is_file()) {
             return Ok(Found::Context(found.clone()));

@@ -34,6 +34,7 @@ use super::shared::servers::supplies::{NFT, Packages, Supplies};
 use super::shared::session::{Global, Session};
 use super::shared::setup::{self, Goal, Step, Then};
 use crate::agreement::{Agreement, Answers};
+use crate::context::context_file;
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
 use crate::site_file::SiteFile;
@@ -53,7 +54,7 @@ use stead_deploy::servers::steps;
 use stead_deploy::servers::{Finding, Host, Requirements, Ssh, Survey};
 use stead_proto::id::Name;
 use stead_proto::site::Site;
-use targets::{ExistingMesh, Target, context_file, directory, targets};
+use targets::{ExistingMesh, Target, directory, targets};
 use tokio::time::Instant;
 use upgrader::Upgrader;
 

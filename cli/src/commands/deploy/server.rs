@@ -2,10 +2,10 @@
 
 use super::architectures::Machine;
 use super::program::Program;
-use super::targets::{ExistingMesh, Target, context_file};
+use super::targets::{ExistingMesh, Target};
 use crate::ask::MeshAccess;
 use crate::commands::shared::servers::Reached;
-use crate::context::Context;
+use crate::context::{Context, context_file};
 use crate::exit::Failure;
 use crate::{operator_key, passphrase};
 use std::path::Path;

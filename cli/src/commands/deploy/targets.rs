@@ -3,7 +3,7 @@
 //! Deliberately absent: access to servers (see [`stead_deploy::servers`]).
 
 use super::args::DeployArgs;
-use crate::context::{Context, DEPLOYED, config_home};
+use crate::context::{Context, DEPLOYED, config_home, context_file};
 use crate::exit::Failure;
 use crate::init::with_port;
 use std::net::{IpAddr, SocketAddr};
@@ -179,10 +179,6 @@ pub(crate) fn default_directory() -> Result<PathBuf, Failure> {
     let home = config_home(|name| std::env::var_os(name))
         .ok_or_else(|| Failure::Usage("$HOME is not set: add --out DIR".into()))?;
     Ok(home.join(DEPLOYED))
-}
-
-pub(crate) fn context_file(directory: &Path) -> PathBuf {
-    directory.join("operator").join("mesh.toml")
 }
 
 #[cfg(test)]

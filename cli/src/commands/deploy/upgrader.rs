@@ -6,11 +6,12 @@
 use super::args::DeployArgs;
 use super::program::digests;
 use super::server::Server;
-use super::targets::{ExistingMesh, context_file};
+use super::targets::ExistingMesh;
 use crate::agreement::{Agreement, Answers};
 use crate::commands::admit;
 use crate::commands::shared::change::ask_until;
 use crate::commands::shared::session::{Global, Session};
+use crate::context::context_file;
 use crate::exit::Failure;
 use crate::output::Output;
 use std::path::{Path, PathBuf};

@@ -65,13 +65,14 @@ mod volumes;
 mod watch;
 
 use super::apply::would_change;
-use super::deploy::targets::{context_file, default_directory, name_and_destination};
+use super::deploy::targets::{default_directory, name_and_destination};
 use super::deploy::{DeployArgs, OPERATOR};
 use super::shared::change::confirm;
 use super::shared::servers::begun::Begun;
 use super::shared::session::{Global, Session, ms, settled_state};
 use super::shared::setup::{Goal, Running, Stage};
 use crate::agreement::{Agreement, Answers};
+use crate::context::context_file;
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note, warn};
 use crate::site_file::SiteFile;

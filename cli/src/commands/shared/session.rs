@@ -5,7 +5,7 @@ use super::setup::Running;
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
 use crate::ask::{MeshAccess, query_all};
-use crate::context::{Contact, Context, DEPLOYED, Found, SearchPaths, config_home};
+use crate::context::{Contact, Context, DEPLOYED, Found, SearchPaths, config_home, context_file};
 use crate::exit::{Exit, Failure};
 use crate::output::{Color, Output};
 use crate::submit::Submitter;
@@ -75,12 +75,12 @@ impl Session {
 
     /// The step of the `stead protect` that works on the selected mesh from this machine. That mesh may not exist yet.
     pub(crate) fn step_of_protect(global: &Global) -> Option<String> {
-        let context_file = match places(global).find() {
+        let file = match places(global).find() {
             Ok(Found::Context(path)) => path,
             Ok(Found::Socket(_)) => return None,
-            Err(_) => config_home(|name| std::env::var_os(name))?.join(DEPLOYED).join("operator/mesh.toml"),
+            Err(_) => context_file(&config_home(|name| std::env::var_os(name))?.join(DEPLOYED)),
         };
-        Running::step_of(&context_file)
+        Running::step_of(&file)
     }
 
     /// Finds the mesh and reads the operator's key.

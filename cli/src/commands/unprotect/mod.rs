@@ -8,7 +8,7 @@ mod next_steps;
 mod plan;
 mod without_mesh;
 
-use super::deploy::targets::{context_file, default_directory};
+use super::deploy::targets::default_directory;
 use super::shared::change::{confirm, order, until_within};
 use super::shared::moves::Move;
 use super::shared::servers::begun::Begun;
@@ -16,6 +16,7 @@ use super::shared::servers::destinations;
 use super::shared::session::{Global, Session, block_on, on_runtime, settled_state};
 use super::shared::setup::Stage;
 use crate::agreement::Agreement;
+use crate::context::context_file;
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
 use crate::output::{Output, note};
