@@ -1,11 +1,14 @@
 //! When the mesh lets a copy replace a primary, and whose requests it commits. The tests stand in for the keepers.
 
 use crate::isolation::{flood, flooding, others, until_refused};
+use crate::rebuilds::change_site;
+use crate::restart::shut_down;
 use crate::world::{World, key, member, settled, www};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec, Installation};
 use stead_proto::features::database::{
     Change, DatabaseSeen, DatabasesSeen, Position, Record, Request, Stage,
 };
+use stead_proto::features::placement::spec::Patience;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::{Event, Observation};
@@ -22,6 +25,24 @@ fn a_copy_takes_over_together_with_the_endpoint() {
     world.crash(primary);
     world.run_ms(700);
     assert_eq!((record(&world).primary, record(&world).synced.len()), (copy, 0));
+}
+
+#[test]
+fn without_the_relay_the_database_stays_while_the_agent_of_the_holder_restarts() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    change_site(&mut world, |site| {
+        site.placement.entry(www()).or_default().patience = Some(Patience::Ms(20_000));
+        site.databases.values_mut().for_each(|spec| spec.is_direct = true);
+    });
+    assert!(world.state_at(world.log.len()).site.databases[&name()].is_direct);
+
+    shut_down(&mut world, primary, Event::Restart);
+    world.run_ms(2_800);
+    assert_eq!((world.holders(), record(&world).primary), ([primary].into(), primary));
+
+    // It does not return.
+    world.run_ms(700);
+    assert_eq!((world.holders(), record(&world).primary), ([copy].into(), copy));
 }
 
 #[test]

@@ -21,7 +21,9 @@ pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> V
         // The last report of a silent primary tells how far its copies must be.
         let witnesses = |node: &NodeId| {
             *node == primary
-                || inventory.is_up(*node) && (state.config.voters.contains(node) || is_rival(node))
+                || inventory.is_up(*node)
+                    && (state.config.voters.contains(node) || is_rival(node))
+                    && !inventory.live_report(*node).is_some_and(|it| awaits_holder(state, name, primary, it))
         };
         let (candidates, holder) = (state.database_candidates(name), state.database_holder(name));
         let mut copies: Vec<&Report> =
@@ -37,6 +39,15 @@ pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> V
         })
     };
     state.databases.iter().map(|(name, record)| (name, record.primary)).filter_map(takeover).collect()
+}
+
+/// Whether the author of `report` does not hear the primary's server, but still promises it the endpoint, as while that agent restarts.
+/// Without the relay, the application there could use no other primary. So the database must not leave before the site does.
+fn awaits_holder(state: &State, name: &Name, primary: NodeId, report: &Report) -> bool {
+    let Some(spec) = state.site.databases.get(name).filter(|spec| spec.is_direct) else { return false };
+    let promised = spec.endpoint.as_ref().and_then(|endpoint| report.lease(endpoint)?.promised);
+    let is_silent = report.reach_of(primary).is_some_and(|reach| reach.heard_ms_ago >= spec.patience_ms);
+    is_silent && promised.is_some_and(|(to, _)| to == primary)
 }
 
 /// The requests of the primaries, and adoptions.
