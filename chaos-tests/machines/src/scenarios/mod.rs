@@ -326,6 +326,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         protect::busy::play,
     ),
     on_trixie(
+        "protect-defaults",
+        "Maintenance, a cold backup, a reloaded and an emptied database, and backups on the last server lose nothing",
+        cases::SHOP_BEHIND_NGINX_IMAGES,
+        protect::defaults::play,
+    ),
+    on_trixie(
         "protect-power-cuts",
         "Ten power cuts under a visitor who writes to every kind of store; none loses more than `stead status` has said",
         cases::ALL_STORES_IMAGES,

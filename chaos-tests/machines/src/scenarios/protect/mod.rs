@@ -5,6 +5,7 @@ pub(super) mod busy;
 pub(super) mod cases;
 pub(super) mod certbot;
 pub(super) mod closed;
+pub(super) mod defaults;
 pub(super) mod docker_run;
 pub(super) mod floating;
 pub(super) mod grown;
