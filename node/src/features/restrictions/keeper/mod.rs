@@ -407,7 +407,7 @@ impl Keeper {
         let knows_nothing = lasting.restrictions.ports.is_empty() && self.gaps_of_ports.is_none();
         if knows_nothing && round.first != round.me && round.state.is_server(round.me) {
             gaps.push(Gap::Unchecked(format!(
-                "{name} has not yet learned what {first} refuses, so it may be more open. That takes a minute, once {first} runs and all servers are upgraded."
+                "{name} has not yet learned what {first} refuses, so it may be more open. That takes a minute while {first} runs. After an upgrade, it begins when the mesh version has risen."
             )));
         }
         gaps.extend(failure.map(|why| {
