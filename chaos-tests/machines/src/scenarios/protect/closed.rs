@@ -9,7 +9,7 @@ use crate::world::World;
 use anyhow::ensure;
 
 /// The laptop and the three servers are 10.90.1.2 to 10.90.4.2.
-const CLOSE: &str = "apt-get install --yes nftables
+const CLOSE: &str = "apt-get update; apt-get install --yes nftables
 nft 'add table inet own; add chain inet own input { type filter hook input priority 0; }
     add rule inet own input iif != lo tcp dport { 22, 80, 443 } meta nfproto ipv6 drop
     add rule inet own input iif != lo tcp dport { 22, 80, 443 } ip saddr != 10.90.1.0-10.90.4.255 drop'
