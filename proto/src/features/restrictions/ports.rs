@@ -27,7 +27,7 @@ pub struct Admission {
     /// By other interfaces, such as that of a VPN, if they differ.
     pub by_interface: BTreeMap<String, Sources>,
     /// It is measured only for SSH.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limit: Option<RateLimit>,
 }
 
