@@ -28,6 +28,8 @@ mod sandbox;
 mod saves;
 mod scripts;
 #[cfg(test)]
+mod seeded;
+#[cfg(test)]
 mod tests;
 mod trash;
 mod tree;

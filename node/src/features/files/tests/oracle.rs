@@ -16,6 +16,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{Braking, CHUNK_BYTES, Question, Server, id, open, servers};
+use crate::features::files::seeded::Random;
 use crate::features::files::tree::modified_unix_ms;
 
 const NAMES: [&[u8]; 6] = [b"a", b"b", b"a.b", b"-c d", b"\xe4\n", b".e"];
@@ -37,15 +38,13 @@ pub(super) struct Pair {
     pub(super) holder: usize,
 }
 
-struct Random(blake3::OutputReader);
-
 #[test]
 fn the_other_server_has_the_writers_tree_after_random_changes_moves_and_crashes() {
     let seeds: u32 = if stead_test_needs::is_long_run() { 1_000 } else { 10 };
     // A long run begins with those that CI does not play.
     for seed in (0..seeds).rev() {
         println!("seed {seed}");
-        play(&mut Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof()));
+        play(&mut Random::from_seed(&seed.to_le_bytes()));
     }
 }
 
@@ -122,9 +121,9 @@ fn change_once(top: &Path, random: &mut Random, has_linked: &mut bool) -> io::Re
     let time = UNIX_EPOCH + Duration::from_millis(u64::from(random.below(2_000_000_000)) * 1_000 + 1);
     match random.below(24) {
         0..=3 => fs::create_dir(&new)?,
-        4..=7 => File::create_new(&new)?.write_all(&random.content())?,
-        8 => edit(file?)?.write_all_at(&random.content(), random.size())?,
-        9 => edit(file?)?.set_len(random.size())?,
+        4..=7 => File::create_new(&new)?.write_all(&random_content(random))?,
+        8 => edit(file?)?.write_all_at(&random_content(random), random_size(random))?,
+        9 => edit(file?)?.set_len(random_size(random))?,
         10 => {
             // Another content with the same size and time.
             let file = edit(file?)?;
@@ -248,30 +247,17 @@ impl Pair {
     }
 }
 
-impl Random {
-    fn below(&mut self, end: u32) -> u32 {
-        let mut bytes = [0; 4];
-        self.0.fill(&mut bytes);
-        u32::from_le_bytes(bytes) % end
-    }
+/// Now and then at the edge of a chunk.
+fn random_size(random: &mut Random) -> u64 {
+    let edge = if random.below(12) == 0 { CHUNK_BYTES - 1 } else { 0 };
+    edge + random.one_of(&[0, 1, 2, 100]).unwrap()
+}
 
-    fn one_of<T: Clone>(&mut self, all: &[T]) -> io::Result<T> {
-        let at = usize::try_from(self.below(u32::MAX)).unwrap().checked_rem(all.len());
-        at.map(|at| all[at].clone()).ok_or(io::ErrorKind::NotFound.into())
+/// Often one that other files have too.
+fn random_content(random: &mut Random) -> Vec<u8> {
+    let mut data = vec![1; random_size(random).try_into().unwrap()];
+    if random.below(2) == 0 {
+        random.fill(&mut data);
     }
-
-    /// Now and then at the edge of a chunk.
-    fn size(&mut self) -> u64 {
-        let edge = if self.below(12) == 0 { CHUNK_BYTES - 1 } else { 0 };
-        edge + self.one_of(&[0, 1, 2, 100]).unwrap()
-    }
-
-    /// Often one that other files have too.
-    fn content(&mut self) -> Vec<u8> {
-        let mut data = vec![1; self.size().try_into().unwrap()];
-        if self.below(2) == 0 {
-            self.0.fill(&mut data);
-        }
-        data
-    }
+    data
 }

@@ -16,13 +16,12 @@ use super::{Cause, Outcome, Server, access_list, assert_equal, backup, servers, 
 use crate::base::attributes::ACCESS_LISTS;
 use crate::features::files::mirror::disk::as_path;
 use crate::features::files::mirror::manifest::BLOCK_BYTES;
+use crate::features::files::seeded::Random;
 
 const NAMES: [&[u8]; 6] = [b"a", b"b", b"a.b", b"-c d", b"\xe4\n", b".e"];
 const ROUNDS: usize = 8;
 /// A pipe with two names, and a symbolic link that is changed by a name which is then removed.
 const HARD_SEEDS: [u32; 2] = [15, 641];
-
-struct Random(blake3::OutputReader);
 
 #[needs(root, "rsync")]
 #[test]
@@ -31,7 +30,7 @@ fn rsync_finds_no_difference_after_random_changes_moves_and_crashes() {
     // A long run begins with those that CI does not play.
     for seed in HARD_SEEDS.into_iter().chain((0..seeds).rev()) {
         println!("seed {seed}");
-        play(&mut Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof()));
+        play(&mut Random::from_seed(&seed.to_le_bytes()));
     }
 }
 
@@ -117,18 +116,18 @@ fn change_once(top: &Path, random: &mut Random) -> io::Result<()> {
     let (inner, other) = (random.one_of(&all[1..]), random.one_of(&all[1..]));
     let file = random.one_of(&of_kind(fs::Metadata::is_file));
     let open = |path| File::options().write(true).open(path);
-    let (offset, id) = (random.size(), 5_000 + random.below(3));
+    let (offset, id) = (random_size(random), 5_000 + random.below(3));
     match random.below(24) {
         0..=2 => fs::create_dir(new)?,
-        3..=6 => File::create_new(new)?.write_all_at(&random.content(), 0)?,
-        7 | 8 => open(file?)?.write_all_at(&random.content(), offset)?,
+        3..=6 => File::create_new(new)?.write_all_at(&random_content(random), 0)?,
+        7 | 8 => open(file?)?.write_all_at(&random_content(random), offset)?,
         9 => io::Write::write_all(&mut File::options().append(true).open(file?)?, b"line\n")?,
         10 => open(file?)?.set_len(offset)?,
         11 => sys::fallocate(
             open(file?)?,
             FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
             offset,
-            random.size(),
+            random_size(random),
         )?,
         12 => drop(io::copy(&mut File::open(file?)?, &mut File::create_new(new)?)?),
         13 => fs::hard_link(any, new)?,
@@ -178,29 +177,16 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     all
 }
 
-impl Random {
-    fn below(&mut self, end: u32) -> u32 {
-        let mut bytes = [0; 4];
-        self.0.fill(&mut bytes);
-        u32::from_le_bytes(bytes) % end
-    }
+/// Often at the edge of a block.
+fn random_size(random: &mut Random) -> u64 {
+    u64::from(random.below(4)) * BLOCK_BYTES + random.one_of(&[0, 0, 1, 100, BLOCK_BYTES - 1]).unwrap()
+}
 
-    fn one_of<T: Clone>(&mut self, all: &[T]) -> io::Result<T> {
-        let at = usize::try_from(self.below(u32::MAX)).unwrap().checked_rem(all.len());
-        at.map(|at| all[at].clone()).ok_or(io::ErrorKind::NotFound.into())
+/// Often with blocks that other files have too, or with zeros.
+fn random_content(random: &mut Random) -> Vec<u8> {
+    let mut data = vec![random.one_of(&[0, 1]).unwrap(); random_size(random).try_into().unwrap()];
+    if random.below(2) == 0 {
+        random.fill(&mut data);
     }
-
-    /// Often at the edge of a block.
-    fn size(&mut self) -> u64 {
-        u64::from(self.below(4)) * BLOCK_BYTES + self.one_of(&[0, 0, 1, 100, BLOCK_BYTES - 1]).unwrap()
-    }
-
-    /// Often with blocks that other files have too, or with zeros.
-    fn content(&mut self) -> Vec<u8> {
-        let mut data = vec![self.one_of(&[0, 1]).unwrap(); self.size().try_into().unwrap()];
-        if self.below(2) == 0 {
-            self.0.fill(&mut data);
-        }
-        data
-    }
+    data
 }
