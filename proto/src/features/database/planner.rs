@@ -18,12 +18,14 @@ pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> V
     let takeover = |(name, primary): (&Name, NodeId)| {
         let is_rival =
             |node: &NodeId| state.is_isolated(primary) && state.database_servers(name).contains(node);
-        // The last report of a silent primary tells how far its copies must be.
         let witnesses = |node: &NodeId| {
-            *node == primary
-                || inventory.is_up(*node)
-                    && (state.config.voters.contains(node) || is_rival(node))
-                    && !inventory.live_report(*node).is_some_and(|it| awaits_holder(state, name, primary, it))
+            // The last report of a silent primary tells how far its copies must be.
+            if *node == primary {
+                return true;
+            }
+            let has_say = state.config.voters.contains(node) || is_rival(node);
+            let awaits = |report| awaits_holder(state, name, primary, report);
+            inventory.is_up(*node) && has_say && !inventory.live_report(*node).is_some_and(awaits)
         };
         let (candidates, holder) = (state.database_candidates(name), state.database_holder(name));
         let mut copies: Vec<&Report> =

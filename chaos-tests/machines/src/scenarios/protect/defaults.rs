@@ -33,6 +33,8 @@ const HOME_WITHIN_SECONDS: u64 = 420;
 const MAINTENANCE_FOR: Duration = Duration::from_secs(45);
 /// The site waits a minute for an application after the operator's work.
 const UNDONE_WITHIN: Duration = Duration::from_secs(100);
+/// The pace of a visitor during that time.
+const ORDER_EVERY: Duration = Duration::from_secs(1);
 
 const SHARED: &str = "[files.shared]\non = ['web1', 'web2']\npath = '/srv/shared'\n";
 const ADD_MAINTENANCE: &str = r#"
@@ -163,7 +165,7 @@ fn reload_the_database(scene: &Scene, _: &mut World) -> anyhow::Result<()> {
         if scene.order(&text).is_ok() {
             acknowledged.push(text);
         }
-        std::thread::sleep(Duration::from_secs(1));
+        std::thread::sleep(ORDER_EVERY);
     }
     ensure!(scene.laptop.status(HOLDER)? == "web1", "the site has gone back to the standby's database");
     visitor::check_stored(

@@ -116,7 +116,8 @@ fn change_once(top: &Path, random: &mut Random) -> io::Result<()> {
     let (inner, other) = (random.one_of(&all[1..]), random.one_of(&all[1..]));
     let file = random.one_of(&of_kind(fs::Metadata::is_file));
     let open = |path| File::options().write(true).open(path);
-    let (offset, id) = (random_size(random), 5_000 + random.below(3));
+    let offset = random_size(random);
+    let id = 5_000 + random.below(3);
     match random.below(24) {
         0..=2 => fs::create_dir(new)?,
         3..=6 => File::create_new(new)?.write_all_at(&random_content(random), 0)?,
