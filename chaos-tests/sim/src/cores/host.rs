@@ -54,6 +54,8 @@ pub struct HostFaults {
     pub exchanged: bool,
     /// Whether visitors find the site's port closed there.
     pub shut: bool,
+    /// Whether its kernel answers already, and no program listens yet.
+    pub is_booting: bool,
     /// Whether its kernel rejects new addresses.
     pub refuses: bool,
     /// Whether it withholds operator commands as leader.
@@ -122,6 +124,7 @@ impl Host {
             accuses_falsely: false,
             exchanged: false,
             shut: false,
+            is_booting: false,
             refuses: false,
             censors: false,
             attack: None,

@@ -88,7 +88,7 @@ impl World {
     }
 
     /// Whether a companion reaches that of a peer. They outlive their agents, but not their machines.
-    fn links(&self, node: NodeId, peer: NodeId) -> bool {
+    pub(crate) fn links(&self, node: NodeId, peer: NodeId) -> bool {
         let has_power =
             self.hosts.get(&peer).is_some_and(|host| host.agent.is_some() || host.tmpfs.is_some());
         has_power && !self.cut.contains(&(node, peer)) && !self.cut.contains(&(peer, node))

@@ -135,7 +135,12 @@ impl Surroundings for World {
     }
 
     fn notify(&mut self, node: NodeId, notification: Notification) {
-        self.answer(node, REQUEST_NS, Event::Notified { to: notification.to, failed: None });
+        let is_offline = self.hosts.keys().all(|peer| *peer == node || self.cut.contains(&(node, *peer)));
+        let failed = is_offline.then(|| String::from("the network is unreachable").into());
+        self.answer(node, REQUEST_NS, Event::Notified { to: notification.to.clone(), failed });
+        if !is_offline {
+            self.notifications.push(notification);
+        }
     }
 
     fn swap(&mut self, _: NodeId, _: Swap) {
@@ -185,6 +190,7 @@ impl World {
                     && !self.cut.contains(&(from, holder.0));
                 let shown = match self.hosts.get(&holder.0) {
                     Some(host) if there && host.faults.shut => Front::Closed,
+                    Some(host) if host.faults.is_booting => Front::Closed,
                     Some(_) if there => Front::AsExpected,
                     Some(_) | None => Front::Nothing,
                 };

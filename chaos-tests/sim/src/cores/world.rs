@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_proto::codec;
 use stead_proto::command::Command;
+use stead_proto::features::notify::Notification;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
@@ -50,9 +51,11 @@ pub struct World {
     pub(super) liar: Option<super::lies::Liar>,
     pub checker: Checker,
     /// Whether a restart prolongs the leases, instead of handing them over.
-    pub(super) restarts_keep_leases: bool,
+    pub(crate) restarts_keep_leases: bool,
     /// Whether the site gets rule P19.
     pub(super) has_last_server: bool,
+    /// What has reached the operator, until somebody takes it from here.
+    pub(crate) notifications: Vec<Notification>,
     /// Faults injected so far.
     pub injected: FaultCounts,
     /// Active faults and their end times.
@@ -184,6 +187,7 @@ impl World {
             checker: Checker::new(step_log),
             restarts_keep_leases: false,
             has_last_server: false,
+            notifications: Vec::new(),
             injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
             once_rejected: BTreeSet::new(),

@@ -64,6 +64,10 @@ pub(crate) struct Postgres {
     peers: BTreeMap<NodeId, DatabaseSeen>,
     /// How long it takes to make a whole copy.
     copy_ms: u64,
+    /// Whether the application uses it without the relay.
+    is_direct: bool,
+    /// The data that has given way to new copies.
+    set_aside: Vec<Log>,
 }
 
 /// What the keeper needs of one state, which lasts for many steps.
@@ -115,6 +119,8 @@ impl Postgres {
             roles: Roles::default(),
             peers: BTreeMap::new(),
             copy_ms,
+            is_direct: false,
+            set_aside: Vec::new(),
         }
     }
 
@@ -128,7 +134,21 @@ impl Postgres {
     /// After a power cut.
     pub(crate) fn restart(&mut self, rng: &mut Rng) {
         let keeper = Keeper::new(rng.bits(), self.keeper.confirmed(), Rules::SOUND);
-        *self = Self { disk: self.disk.take(), keeper, ..Self::empty(self.copy_ms, rng) };
+        let (disk, set_aside) = (self.disk.take(), std::mem::take(&mut self.set_aside));
+        *self = Self { disk, set_aside, keeper, is_direct: self.is_direct, ..Self::empty(self.copy_ms, rng) };
+    }
+
+    /// The server process ends, and its data stays.
+    pub(crate) fn crash(&mut self) {
+        self.process = Process::Stopped;
+        self.waiting = None;
+    }
+
+    /// The system starts the database as its files say.
+    pub(crate) fn start_at_boot(&mut self) {
+        let Some(disk) = &self.disk else { return };
+        self.process =
+            if disk.starts_read_only { Process::Standby { is_streaming: false } } else { primary(true) };
     }
 
     /// The system starts a database that no keeper has marked yet.
@@ -152,9 +172,24 @@ impl Postgres {
         self.disk.as_ref().map(|disk| &disk.log)
     }
 
-    /// The epoch for which the relay lets the application in.
+    /// Whether its data, or any that it has set aside, has all of these commits.
+    pub(crate) fn keeps(&self, commits: &Log) -> bool {
+        self.log().into_iter().chain(&self.set_aside).any(|log| log.has(commits.end()))
+    }
+
+    pub(crate) const fn is_running(&self) -> bool {
+        !matches!(self.process, Process::Stopped)
+    }
+
+    /// The epoch in which the application can write. Without the relay, nothing keeps it from a writable server.
     pub(crate) fn open_for(&self) -> Option<u64> {
-        (matches!(self.process, Process::Primary { .. }) && self.open.0.applications).then_some(self.open.1)
+        if !matches!(self.process, Process::Primary { .. }) {
+            None
+        } else if self.is_direct {
+            Some(self.disk.as_ref()?.marker?.epoch)
+        } else {
+            self.open.0.applications.then_some(self.open.1)
+        }
     }
 
     pub(crate) fn source(&self, node: NodeId) -> Option<Source> {
@@ -231,6 +266,7 @@ impl Postgres {
     fn decide(&mut self, view: &View<'_>, is_up: impl Fn(NodeId) -> bool) -> Option<DatabaseSeen> {
         let View { me, now, state, name, decided, .. } = *view;
         let (spec, record) = (state.site.databases.get(name)?, state.databases.get(name));
+        self.is_direct = spec.is_direct;
         if self.roles.applied != state.applied {
             self.roles = Roles {
                 applied: state.applied,
@@ -314,8 +350,11 @@ impl Postgres {
             (Action::Start, process, Some(disk)) => {
                 (*process, disk.starts_read_only) = (Process::Standby { is_streaming: false }, true);
             }
-            (Action::Mark(marker), _, Some(disk)) => {
-                (disk.marker, disk.starts_read_only) = (Some(*marker), true)
+            (Action::Mark(marker), process, Some(disk)) => {
+                let waits_for_copy =
+                    matches!(process, Process::Primary { .. }) && !disk.awaited.nodes().is_empty();
+                disk.marker = Some(*marker);
+                disk.starts_read_only = !(self.is_direct && waits_for_copy);
             }
             (Action::Promote(marker), process @ Process::Standby { .. }, Some(disk)) => {
                 // Each epoch has at most one promotion.
@@ -330,13 +369,17 @@ impl Postgres {
             }
             (Action::Await(awaited) | Action::Relax(awaited), Process::Primary { .. }, Some(disk)) => {
                 disk.awaited = awaited.clone();
+                disk.starts_read_only |= self.is_direct && *awaited == Awaited::NOBODY;
             }
             (Action::Rewind | Action::Copy { .. }, process, disk) => {
                 *process = Process::Stopped;
-                *disk = Some(Disk {
-                    starts_read_only: true,
-                    ..source.ok_or("the primary is gone")?.disk.clone()
-                });
+                let copy =
+                    Disk { starts_read_only: true, ..source.ok_or("the primary is gone")?.disk.clone() };
+                if let Some(old) = disk.replace(copy)
+                    && *action == (Action::Copy { keeps_old: true })
+                {
+                    self.set_aside.push(old.log);
+                }
             }
             _ => return Err("the database is in another state"),
         }

@@ -5,6 +5,7 @@ use crate::mesh::fixtures::home;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use stead_proto::dns::TTL_S_DEFAULT;
+use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
 use stead_proto::routing::{Progress, RoutingSeen};
@@ -78,9 +79,28 @@ impl Router {
         Self { held: None, listed: None, due_ms: 0, told: Told::nothing() }
     }
 
+    /// On a server that has its own token.
     pub(crate) fn step(&mut self, view: &View<'_>, zone: &mut Zone, events: &mut Vec<Event>) {
-        let (now_ms, listed) = (view.now.unix_ms, &view.decided.forwarding.listed);
         let epoch = view.decided.serves.values().next().map(|(_, epoch)| *epoch);
+        self.route(view, epoch.map(|epoch| (view.me, epoch)), &view.decided.forwarding.listed, zone, events);
+    }
+
+    pub(crate) fn step_as_token_server(&mut self, view: &View<'_>, zone: &mut Zone, events: &mut Vec<Event>) {
+        let destination = view.decided.destinations.values().next();
+        let listed = destination.map(|it| it.listed.iter().copied().map(home).collect());
+        self.route(view, destination.map(|it| (it.holder, it.epoch)), &listed, zone, events);
+    }
+
+    /// `listed` are the addresses of the servers that forward to the holder.
+    fn route(
+        &mut self,
+        view: &View<'_>,
+        holder: Option<(NodeId, Epoch)>,
+        listed: &Option<BTreeSet<IpAddr>>,
+        zone: &mut Zone,
+        events: &mut Vec<Event>,
+    ) {
+        let (now_ms, epoch) = (view.now.unix_ms, holder.map(|(_, epoch)| epoch));
         if epoch != self.held.map(|(epoch, _)| epoch) {
             (self.held, self.due_ms) = (epoch.map(|epoch| (epoch, now_ms)), 0);
         }
@@ -91,7 +111,8 @@ impl Router {
             None if view.has_token => (Progress::Ready, DRY_RUN_EVERY_MS),
             Some((_, since_ms)) if !view.has_token && now_ms - since_ms < GRACE_MS => (Progress::Pending, 0),
             Some((epoch, since_ms)) if view.has_token => {
-                let addresses = listed.iter().flatten().copied().chain([home(view.me)]).collect();
+                let addresses =
+                    listed.iter().flatten().copied().chain(holder.map(|(node, _)| home(node))).collect();
                 match zone.write(now_ms, epoch, addresses).filter(|from_ms| *from_ms <= now_ms) {
                     Some(_) => (active(since_ms), CHECK_EVERY_MS),
                     None => (Progress::Pending, 0),

@@ -2,6 +2,7 @@
 
 use super::HOUR_MS;
 use super::run::Run;
+use super::server::Services;
 use super::site::{PROVIDERS, REBUILD_AFTER_MS, WITNESS};
 use crate::absence::{Fault, Strike};
 use crate::mesh::swarm::{Attack, HostFault, Stop};
@@ -22,8 +23,11 @@ impl Run {
         }
         if self.hangs_at_ms.is_some_and(|at_ms| at_ms <= now_ms) {
             self.leak();
-            let holder = self.holder().and_then(|node| self.servers.get_mut(&node));
-            holder.into_iter().for_each(|server| server.application.is_hung = true);
+            if let Some(holder) = self.holder().and_then(|node| self.servers.get_mut(&node))
+                && let Services::Warm(application) = &mut holder.services
+            {
+                application.is_hung = true;
+            }
         }
     }
 
@@ -89,10 +93,13 @@ impl Run {
 
     fn power_off(&mut self, node: NodeId) {
         self.world.stop(node, Stop::PowerLoss);
+        if let Some(server) = self.servers.get_mut(&node) {
+            server.postgres.crash();
+        }
         self.stay_awake(REBUILD_AFTER_MS.into());
     }
 
-    fn holder(&self) -> Option<NodeId> {
+    pub(super) fn holder(&self) -> Option<NodeId> {
         self.world.checker.holder(self.world.state.site.endpoints.values().next()?.address)
     }
 }

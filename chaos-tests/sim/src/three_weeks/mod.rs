@@ -1,4 +1,5 @@
-//! Three weeks without the operator, in virtual time: the real cores and database keepers of three servers and a witness.
+//! Three weeks without the operator, in virtual time, with the real cores and database keepers. [`play`] has three servers and a
+//! witness at four providers, which rebuild what is lost. [`protected::play`] has the site that `stead protect` makes.
 //!
 //! Raft and the network are those of [`crate::cores`]. Application, PostgreSQL, DNS, CA, providers and visitors are models,
 //! which take a step every [`TICK_MS`].
@@ -9,6 +10,7 @@ mod application;
 mod certificate;
 mod faults;
 mod outcome;
+pub mod protected;
 mod provider;
 mod rebuilds;
 mod record;

@@ -17,6 +17,8 @@ pub enum Cause {
     Certificate,
     /// His write failed, or had to wait.
     Database,
+    /// His upload found no room.
+    Disk,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +59,7 @@ impl Cause {
             Self::Application => "application",
             Self::Certificate => "certificate",
             Self::Database => "database",
+            Self::Disk => "full disk",
         }
     }
 }

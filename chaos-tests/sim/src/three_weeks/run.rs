@@ -38,6 +38,10 @@ pub(super) struct Run {
     /// When the holder's application hangs next.
     pub(super) hangs_at_ms: Option<u64>,
     pub(super) acknowledged: Log,
+    /// All that had been acknowledged when a primary began without some of it.
+    pub(super) lost: Vec<Log>,
+    /// Whether the links between the databases carry nothing.
+    pub(super) is_congested: bool,
     /// The epoch of the last primary that was compared with that.
     pub(super) checked: u64,
     skipped_ms: u64,
@@ -57,12 +61,18 @@ impl Run {
         let mut rng = Rng::new(seed);
         let (strikes, plan) = (absence::draw(&mut rng), site::plan(&mut rng));
         let world = World::found(&site::genesis(&plan), plan, &mut rng, step_log);
+        Self { strikes, ..Self::of(seed, pace, world, &SERVERS, rng) }
+    }
+
+    /// The first of `servers` has the data.
+    pub(super) fn of(seed: u64, pace: Pace, world: World, servers: &[NodeId], mut rng: Rng) -> Self {
         let [youngest, oldest] = AGE_DAYS.map(|days| days * DAY_S);
         let server = |(node, provider)| {
             let issued_s = BEGAN_UNIX_MS / 1_000 - rng.between(youngest, oldest);
             (node, Server::new(provider, BEGAN_UNIX_MS, Some(issued_s), &mut rng))
         };
-        let mut servers: BTreeMap<NodeId, Server> = SERVERS.into_iter().zip(PROVIDERS).map(server).collect();
+        let mut servers: BTreeMap<NodeId, Server> =
+            servers.iter().copied().zip(PROVIDERS).map(server).collect();
         servers.values_mut().take(1).for_each(|first| first.postgres.found());
         Self {
             world,
@@ -70,9 +80,11 @@ impl Run {
             servers,
             zone: Zone::default(),
             providers: Providers::new(Rng::new(rng.bits())),
-            strikes,
+            strikes: Vec::new(),
             hangs_at_ms: None,
             acknowledged: Log::default(),
+            lost: Vec::new(),
+            is_congested: false,
             checked: 0,
             skipped_ms: 0,
             last: (0, None),
@@ -167,7 +179,12 @@ impl Run {
         self.servers.keys().copied().filter(runs).collect()
     }
 
-    fn step(&mut self) {
+    /// Why visitors were not served in the last step, and which share of them.
+    pub(super) const fn fate(&self) -> Option<(Cause, u64)> {
+        self.last.1
+    }
+
+    pub(super) fn step(&mut self) {
         self.world.run(self.world.now + TICK_MS * MS);
         let (now_ms, before) = (self.now_ms(), self.last);
         let reached = visitors::reach(&self.world, &self.servers, &self.zone, now_ms);
@@ -175,6 +192,9 @@ impl Run {
         let acknowledged_by = self.step_servers();
         let fate = match reached {
             Err(cause) => Some((cause, ALL_PPM)),
+            Ok((holder, _)) if self.servers.get(&holder).is_some_and(|server| server.is_data_full) => {
+                Some((Cause::Disk, ALL_PPM))
+            }
             Ok(_) if primary.is_none() || primary != acknowledged_by => Some((Cause::Database, ALL_PPM)),
             Ok((_, astray_ppm)) => (astray_ppm > 0).then_some((Cause::Address, astray_ppm)),
         };
@@ -189,7 +209,7 @@ impl Run {
     }
 
     /// Jumps to the next event of a model, if the pace allows it and all is quiet. Returns how far.
-    fn skip(&mut self, end_ms: u64) -> u64 {
+    pub(super) fn skip(&mut self, end_ms: u64) -> u64 {
         let now_ms = self.now_ms();
         if self.outcome.pace == Pace::Whole
             || self.world.now / MS < self.busy_until_ms
@@ -217,7 +237,7 @@ impl Run {
     }
 
     /// Counts the visitors of this much time as those of the last step.
-    fn count(&mut self, span_ms: u64) {
+    pub(super) fn count(&mut self, span_ms: u64) {
         let Some((cause, share_ppm)) = self.last.1 else { return };
         let down_us = span_ms * share_ppm / 1_000;
         *self.outcome.down_us.entry(cause).or_default() += down_us;

@@ -2,13 +2,13 @@
 
 use super::application::Application;
 use super::certificate::Certificate;
+use super::protected::ColdApplication;
 use super::site;
 use crate::models::database::Postgres;
 use crate::models::dns::{Router, Zone};
 use crate::models::forwarder::Forwarder;
 use crate::models::view::View;
 use crate::rng::Rng;
-use std::collections::BTreeSet;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 
@@ -21,11 +21,21 @@ const COPY_MS: u64 = 300_000;
 pub(super) struct Server {
     pub(super) provider: String,
     pub(super) has_token: bool,
-    pub(super) application: Application,
+    /// Whether the disk of the site's data is full. The agent may still have room.
+    pub(super) is_data_full: bool,
+    pub(super) services: Services,
     pub(super) certificate: Certificate,
     pub(super) postgres: Postgres,
     router: Router,
     forwarder: Forwarder,
+}
+
+#[derive(Debug)]
+pub(super) enum Services {
+    /// The application runs on every server.
+    Warm(Box<Application>),
+    /// It runs only on the holder.
+    Cold(Box<ColdApplication>),
 }
 
 impl Server {
@@ -34,7 +44,8 @@ impl Server {
         Self {
             provider: provider.into(),
             has_token: true,
-            application: Application::start(now_ms, &site::files(RIGHT)),
+            is_data_full: false,
+            services: Services::Warm(Application::start(now_ms, &site::files(RIGHT)).into()),
             certificate: Certificate::new(issued_s, Rng::new(rng.bits())),
             postgres: Postgres::empty(COPY_MS, rng),
             router: Router::new(),
@@ -44,23 +55,51 @@ impl Server {
 
     /// After a power cut.
     pub(super) fn restart(&mut self, now_ms: u64, rng: &mut Rng) {
-        self.application.restart(now_ms);
-        self.certificate.restart();
+        match &mut self.services {
+            Services::Warm(application) => application.restart(now_ms),
+            Services::Cold(application) => application.lose_power(),
+        }
         self.postgres.restart(rng);
-        (self.router, self.forwarder) = (Router::new(), Forwarder::new());
+        self.forget_what_the_core_was_told();
     }
 
-    /// All but the database. `up` are the servers that run.
+    /// After the agent alone has ended.
+    pub(super) fn restart_agent(&mut self, rng: &mut Rng) {
+        self.postgres.restart_keeper(rng);
+        self.forget_what_the_core_was_told();
+    }
+
+    fn forget_what_the_core_was_told(&mut self) {
+        if let Services::Cold(application) = &mut self.services {
+            application.restart_agent();
+        }
+        self.certificate.restart();
+        self.router = Router::new();
+        self.forwarder = Forwarder::new();
+    }
+
+    pub(super) fn answers(&self, now_ms: u64) -> bool {
+        match &self.services {
+            Services::Warm(application) => application.answers(now_ms),
+            Services::Cold(application) => application.guard.answers() && self.postgres.is_running(),
+        }
+    }
+
+    /// All but the database and a cold application.
     pub(super) fn step(
         &mut self,
         view: &View<'_>,
         zone: &mut Zone,
-        up: &BTreeSet<NodeId>,
+        reaches: impl Fn(NodeId) -> bool,
         events: &mut Vec<Event>,
     ) {
-        self.application.step(view, events);
+        if let Services::Warm(application) = &mut self.services {
+            application.step(view, events);
+        }
         self.certificate.step(view, events);
-        self.router.step(view, zone, events);
-        self.forwarder.step(view, |peer| up.contains(&peer), events);
+        if view.state.site.tokens.is_none() {
+            self.router.step(view, zone, events);
+        }
+        self.forwarder.step(view, reaches, events);
     }
 }

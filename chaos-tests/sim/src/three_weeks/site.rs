@@ -59,16 +59,6 @@ pub(super) fn genesis(plan: &Plan) -> Genesis {
 /// Service, certificate, database and configuration files all have the name `web`.
 pub(super) fn site(plan: &Plan, files: Arc<Tree>) -> Site {
     let endpoint = domain(plan.lease_ms, Some(Forward::default()));
-    let certificate = CertificateSpec {
-        certbot: None,
-        names: [HOST.into()].into(),
-        dns: dns(),
-        ca: LETS_ENCRYPT.into(),
-        ca_root_file: None,
-        directory: None,
-        group: None,
-        reload: None,
-    };
     let database = database(&SERVERS, Alone::Write);
     let origin = Origin { directory: "web".into(), git: None };
     let fence = FencePolicy {
@@ -81,7 +71,7 @@ pub(super) fn site(plan: &Plan, files: Arc<Tree>) -> Site {
     let mut site = Site {
         endpoints: [(www(), endpoint)].into(),
         services: [(web(), service())].into(),
-        certificates: [(web(), certificate)].into(),
+        certificates: [(web(), certificate())].into(),
         databases: [(web(), database)].into(),
         configuration: [(web(), ConfigurationSpec { origin, path: None, reload: None, tree: files })].into(),
         fence: Some(fence),
@@ -90,6 +80,19 @@ pub(super) fn site(plan: &Plan, files: Arc<Tree>) -> Site {
     };
     site.charter.demote_after_ms = 60_000;
     site
+}
+
+pub(super) fn certificate() -> CertificateSpec {
+    CertificateSpec {
+        certbot: None,
+        names: [HOST.into()].into(),
+        dns: dns(),
+        ca: LETS_ENCRYPT.into(),
+        ca_root_file: None,
+        directory: None,
+        group: None,
+        reload: None,
+    }
 }
 
 pub(super) fn service() -> Service {

@@ -24,7 +24,7 @@ pub(super) fn reach(
     let address = world.state.site.endpoints.values().next().ok_or(Cause::NoHolder)?.address;
     let holder = servers.iter().find(|(node, _)| world.checker.is_open(**node, address));
     let (holder, server) = holder.ok_or(Cause::NoHolder)?;
-    if !server.application.answers(now_ms) {
+    if !server.answers(now_ms) {
         return Err(Cause::Application);
     }
     if !server.certificate.is_valid(now_ms) {

@@ -1,9 +1,12 @@
 //! Simulates three weeks without the operator, and prints the availability for visitors and the worst seeds.
 
+mod protected;
+
 use crate::mesh::step_log::StepLog;
 use crate::three_weeks::{HOUR_MS, MINUTE_MS, Outcome, Pace, Record, Summary, play};
 use anyhow::ensure;
 use clap::Args;
+use serde::Serialize;
 use std::io::{self, Write, stderr, stdout};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +18,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// Simulate 21 days in which servers, a disk, a token, the application and a provider fail, and nobody helps.
 ///
-/// Each seed runs twice, whole and coarse, and both are compared. Example: cargo sim three-weeks --seeds 1000 --coarse
+/// Each seed runs twice, whole and coarse, and both are compared. Example: cargo sim three-weeks --protected --seeds 100
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// The number of seeds. They run on all CPUs.
@@ -25,16 +28,19 @@ pub struct Arguments {
     #[arg(long, default_value_t = 1)]
     first: u64,
     /// Run only the coarse model, which skips quiet hours.
-    #[arg(long)]
+    #[arg(long, group = "skips")]
     coarse: bool,
+    /// Run the site that `stead protect` makes, with at least 20 faults, and check that it needs no command. It skips quiet hours.
+    #[arg(long, group = "skips")]
+    protected: bool,
     /// Keep finished whole runs in this file, and do not repeat those that it has.
-    #[arg(long, value_name = "FILE", conflicts_with = "coarse")]
+    #[arg(long, value_name = "FILE", conflicts_with = "skips")]
     record: Option<PathBuf>,
     /// Show the faults of this many of the worst seeds.
     #[arg(long, default_value_t = 3)]
     worst: usize,
     /// Print each step of the first seed.
-    #[arg(long, conflicts_with = "seeds", requires = "coarse")]
+    #[arg(long, conflicts_with = "seeds", requires = "skips")]
     trace: bool,
     /// Print each run as a line of JSON, as soon as it ends.
     #[arg(long)]
@@ -45,6 +51,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<()> {
     stead_proto::sign::mock::switch_on();
     let record = arguments.record.as_deref().map(Record::open).transpose()?;
     let seeds = Vec::from_iter((0..arguments.seeds).map(|number| arguments.first.wrapping_add(number)));
+    if arguments.protected {
+        return protected::main(arguments, &seeds);
+    }
     let coarse = play_all(arguments, Pace::Coarse, &seeds, |_| Ok(()))?;
     let whole = if arguments.coarse { Vec::new() } else { play_whole(arguments, &coarse, record)? };
     if !arguments.json {
@@ -96,15 +105,27 @@ fn play_all(
     seeds: &[u64],
     mut keep: impl FnMut(&Outcome) -> anyhow::Result<()>,
 ) -> anyhow::Result<Vec<Outcome>> {
+    let mut outcomes = on_all_cpus(arguments, seeds, |seed, step_log| play(seed, pace, step_log), &mut keep)?;
+    outcomes.sort_by_key(|outcome| outcome.seed);
+    Ok(outcomes)
+}
+
+/// Returns the outcomes in the order in which their runs have ended.
+fn on_all_cpus<T: Send + Serialize>(
+    arguments: &Arguments,
+    seeds: &[u64],
+    play: impl Fn(u64, StepLog) -> T + Sync,
+    mut keep: impl FnMut(&T) -> anyhow::Result<()>,
+) -> anyhow::Result<Vec<T>> {
     let (next, mut shown, mut outcomes) = (AtomicUsize::new(0), Instant::now(), Vec::new());
     thread::scope(|all| {
         let (sender, finished) = mpsc::channel();
         for _ in 0..thread::available_parallelism()?.get() {
-            let (sender, next) = (sender.clone(), &next);
+            let (sender, next, play) = (sender.clone(), &next, &play);
             all.spawn(move || {
                 let step_log = if arguments.trace { StepLog::of(0, u64::MAX) } else { StepLog::default() };
                 let mut seeds = std::iter::from_fn(|| seeds.get(next.fetch_add(1, Ordering::Relaxed)));
-                seeds.try_for_each(|seed| sender.send(play(*seed, pace, step_log.clone())).ok())
+                seeds.try_for_each(|seed| sender.send(play(*seed, step_log.clone())).ok())
             });
         }
         drop(sender);
@@ -119,11 +140,10 @@ fn play_all(
         }
         anyhow::Ok(())
     })?;
-    outcomes.sort_by_key(|outcome| outcome.seed);
     Ok(outcomes)
 }
 
-fn print_json(arguments: &Arguments, outcome: &Outcome) -> anyhow::Result<()> {
+fn print_json(arguments: &Arguments, outcome: &impl Serialize) -> anyhow::Result<()> {
     if arguments.json {
         writeln!(stdout(), "{}", serde_json::to_string(outcome)?)?;
     }

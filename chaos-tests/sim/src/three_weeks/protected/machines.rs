@@ -1,0 +1,229 @@
+//! Steps the models that only the protected site has, and boots machines and agents.
+
+use super::backup::Backup;
+use super::guard::Guard;
+use super::mirror::Mirror;
+use super::site::{SERVERS, STANDBY, WITNESS};
+use crate::models::dns::Router;
+use crate::models::view::{Told, View};
+use crate::three_weeks::run::Run;
+use crate::three_weeks::server::Services;
+use crate::three_weeks::writes::{is_full, view};
+use std::collections::BTreeMap;
+use stead_proto::features::release::{Comparison, RehearsalSeen};
+use stead_proto::id::NodeId;
+use stead_proto::mesh::{Event, Observation};
+
+/// An application that runs only on the holder, with its uploads and its release.
+#[derive(Debug)]
+pub(in crate::three_weeks) struct ColdApplication {
+    pub(in crate::three_weeks) guard: Guard,
+    mirror: Mirror,
+    is_full: Told<bool>,
+    reference: Told<Option<NodeId>>,
+    /// How many scans of the release it has answered.
+    scans: u64,
+    rehearsal: RehearsalSeen,
+    told_rehearsal: Told<RehearsalSeen>,
+}
+
+#[derive(Debug)]
+pub(super) struct Machines {
+    pub(super) backups: BTreeMap<NodeId, Backup>,
+    /// The witness's.
+    router: Router,
+    pub(super) has_token: bool,
+    /// Whether the mirror's link carries nothing.
+    pub(super) is_mirror_congested: bool,
+    /// When each agent that is on its way starts.
+    pub(super) starts_ms: BTreeMap<NodeId, u64>,
+}
+
+impl ColdApplication {
+    pub(in crate::three_weeks) fn lose_power(&mut self) {
+        self.guard = Guard::new(self.guard.is_dead);
+        self.mirror.is_allowed = false;
+    }
+
+    pub(in crate::three_weeks) fn restart_agent(&mut self) {
+        self.guard.restart_agent();
+        self.mirror.restart_agent();
+        self.is_full = Told::nothing();
+        self.reference = Told::nothing();
+        self.scans = 0;
+        self.told_rehearsal = Told::nothing();
+    }
+
+    /// Nobody deploys, so the releases stay the same.
+    fn report_release(&mut self, view: &View<'_>, events: &mut Vec<Event>) {
+        if let Some(Some(other)) = self.reference.news(view.state.release_reference()) {
+            events.push(
+                Observation::Release(Some(Comparison { other, ..Comparison::default() }.into())).into(),
+            );
+        }
+        if std::mem::replace(&mut self.scans, view.decided.scans) != view.decided.scans {
+            events.push(Observation::Deployed(false).into());
+        }
+    }
+
+    /// A rehearsal takes no time. It needs a holder whose pages work, and a current copy of the data.
+    fn rehearse(&mut self, view: &View<'_>, is_served: bool, events: &mut Vec<Event>) {
+        let (state, fingerprint) = (view.state, Comparison::default().fingerprint);
+        let has_data = view.record().is_some_and(|record| record.synced.contains(&view.me));
+        let can_rehearse = state.rehearses(view.me) && is_served && has_data;
+        if can_rehearse && self.rehearsal.is_due(state, fingerprint, view.now.unix_ms) {
+            let result = if self.guard.is_dead { Err("status 502".into()) } else { Ok(Vec::new()) };
+            self.rehearsal.record(fingerprint, view.now.unix_ms, result);
+            self.rehearsal.answered = state.releases.rehearse;
+        }
+        if let Some(seen) = self.told_rehearsal.news(self.rehearsal.clone()) {
+            events.push(Observation::Rehearsal(Some(seen.into())).into());
+        }
+    }
+}
+
+impl Run {
+    pub(super) fn application(&mut self, node: NodeId) -> Option<&mut ColdApplication> {
+        match &mut self.servers.get_mut(&node)?.services {
+            Services::Cold(application) => Some(application),
+            Services::Warm(_) => None,
+        }
+    }
+}
+
+impl Machines {
+    pub(super) fn install(run: &mut Run) -> Self {
+        for (node, server) in &mut run.servers {
+            server.services = Services::Cold(Box::new(ColdApplication {
+                guard: Guard::new(false),
+                mirror: Mirror::new(*node),
+                is_full: Told::nothing(),
+                reference: Told::nothing(),
+                scans: 0,
+                rehearsal: RehearsalSeen::default(),
+                told_rehearsal: Told::nothing(),
+            }));
+        }
+        Self {
+            backups: [STANDBY, WITNESS].map(|node| (node, Backup::new(run.now_ms()))).into(),
+            router: Router::new(),
+            has_token: true,
+            is_mirror_congested: false,
+            starts_ms: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn deadlines_ms(&self) -> impl Iterator<Item = u64> {
+        self.backups.values().filter_map(Backup::deadline_ms).chain(self.starts_ms.values().copied())
+    }
+
+    pub(super) fn step(&mut self, run: &mut Run) {
+        let now_ms = run.now_ms();
+        for (node, _) in Vec::from_iter(self.starts_ms.extract_if(.., |_, at_ms| *at_ms <= now_ms)) {
+            self.start_agent(run, node);
+        }
+        for (node, other) in SERVERS.into_iter().zip(SERVERS.into_iter().rev()) {
+            self.step_server(run, node, other);
+        }
+        self.step_upkeep(run, STANDBY);
+        self.step_upkeep(run, WITNESS);
+    }
+
+    pub(super) fn start_agent(&mut self, run: &mut Run, node: NodeId) {
+        let was_booting =
+            run.world.hosts.get_mut(&node).is_some_and(|host| std::mem::take(&mut host.faults.is_booting));
+        if let Some(server) = run.servers.get_mut(&node) {
+            server.restart_agent(&mut run.rng);
+            if was_booting {
+                server.postgres.start_at_boot();
+            }
+        }
+        if let Some(backup) = self.backups.get_mut(&node) {
+            backup.restart_agent();
+        }
+        if node == WITNESS {
+            self.router = Router::new();
+        }
+        run.boot(node);
+        if node == WITNESS {
+            run.world.handle(node, Event::Service { name: run.name.clone(), seen: None });
+        }
+    }
+
+    fn step_server(&self, run: &mut Run, node: NodeId, other: NodeId) {
+        let is_linked = !self.is_mirror_congested && run.can_talk(node, other);
+        let peer = run.application(other).filter(|_| is_linked).map(|its| (other, its.mirror.version()));
+        let has_visitors = run.holder() == Some(node);
+        let is_served = run.fate().is_none();
+        let has_tokens = self.has_token && run.can_talk(node, WITNESS);
+        let (Some(host), Some(server)) = (run.world.hosts.get(&node), run.servers.get_mut(&node)) else {
+            return;
+        };
+        server.has_token = has_tokens;
+        let view = view(&run.world, node, &run.name, server);
+        let (is_full, has_database) = (is_full(&run.world, node, server), server.postgres.is_running());
+        let Services::Cold(application) = &mut server.services else { return };
+
+        let decided = view.map(|view| view.decided);
+        application.guard.step(host.now(run.world.now).at, decided, application.mirror.is_allowed);
+        if has_visitors && application.guard.answers() && !is_full {
+            application.mirror.upload();
+        }
+        let Some(view) = view else { return };
+        let mut events = Vec::new();
+        application.guard.report(has_database, &mut events);
+        let has_permit = application.guard.has_permit();
+        if application.mirror.is_due(&view, has_permit) {
+            application.mirror.round(&view, has_permit, &peer, &mut events);
+            application.report_release(&view, &mut events);
+            application.rehearse(&view, is_served, &mut events);
+        }
+        if let Some(is_full) = application.is_full.news(is_full) {
+            events.push(Observation::FullDisk(is_full).into());
+        }
+        for event in events {
+            run.world.handle(node, event);
+        }
+    }
+
+    /// The backup, and on the witness the DNS records.
+    fn step_upkeep(&mut self, run: &mut Run, me: NodeId) {
+        let Some(host) = run.world.hosts.get(&me) else { return };
+        let Some(agent) = host.awake().filter(|_| !host.disk.state.site.endpoints.is_empty()) else { return };
+        let view = View {
+            me,
+            now: host.now(run.world.now),
+            state: &host.disk.state,
+            decided: &agent.decided,
+            name: &run.name,
+            has_token: self.has_token,
+            is_full: host.disk.full,
+        };
+        let mut events = Vec::new();
+        if let Some(backup) = self.backups.get_mut(&me) {
+            let has_dump = |source: NodeId| {
+                let is_running = run.servers.get(&source).is_some_and(|server| server.postgres.is_running());
+                is_running && (source == me || run.can_talk(me, source))
+            };
+            backup.step(&view, has_dump, &mut events);
+        }
+        if me == WITNESS {
+            self.router.step_as_token_server(&view, &mut run.zone, &mut events);
+        }
+        for event in events {
+            run.world.handle(me, event);
+        }
+    }
+}
+
+impl Run {
+    /// Whether messages of one agent reach the other one.
+    pub(super) fn is_heard(&self, from: NodeId, to: NodeId) -> bool {
+        let is_awake = |node| self.world.hosts.get(&node).is_some_and(|host| host.awake().is_some());
+        is_awake(from) && is_awake(to) && self.world.carries(from, to)
+    }
+
+    pub(super) fn can_talk(&self, one: NodeId, other: NodeId) -> bool {
+        self.is_heard(one, other) && self.is_heard(other, one)
+    }
+}
