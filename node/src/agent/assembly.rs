@@ -95,6 +95,8 @@ pub(super) struct Parts<P> {
     pub(super) ready_when: ReadyWhen,
     /// `None` if the machine cannot be identified.
     pub(super) machine: Option<Machine>,
+    /// A store has this as its machine if no IP address was known to take its place.
+    pub(super) mac: Option<Machine>,
     pub(super) driver: DriverHandle,
     pub(super) forwarding: watch::Sender<Arc<Forwarding>>,
     pub(super) prober: P,
@@ -152,13 +154,13 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>, tasks: &mut JoinSet<()>) -> R
     let now = clock.now();
     let (records, found) = RecordsFile::open::<Records>(&parts.run_dir.join(records_file::NAME))?;
     let machine_before = read_meta::<Machine>(&consensus, MACHINE_KEY)?;
-    let boot_before =
-        parts.boot_before.filter(|_| parts.machine.is_some() && parts.machine == machine_before);
+    let is_same_machine = machine_before.is_some() && [parts.machine, parts.mac].contains(&machine_before);
+    let boot_before = parts.boot_before.filter(|_| is_same_machine);
     let forgotten_at = parts.boot.last_forgotten_promise(Rules::SOUND, boot_before, now);
     let records_now =
         Records::resume(found, parts.boot.id, own.durable.1, own.incarnation == 0, forgotten_at);
     let promise_log = PromiseLog::resume(&records_now, now);
-    let moved = parts.machine.zip(machine_before).is_some_and(|(here, before)| here != before);
+    let moved = parts.machine.is_some() && machine_before.is_some() && !is_same_machine;
     let mesh = Mesh::new(
         now,
         Start {

@@ -189,6 +189,7 @@ impl Agent {
             uplink: Uplink::NoProbe,
             ready_when: host.ready_when,
             machine: Some(host.machine),
+            mac: None,
             driver,
             prober: health,
             levels,

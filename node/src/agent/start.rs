@@ -198,6 +198,7 @@ impl Starting<'_> {
             uplink: kernel.unusable.clone().map_or(Uplink::ProbeFirst, Uplink::Unusable),
             ready_when: config.ready_when.at_start(replicated.own.incarnation),
             machine: kernel.machine(),
+            mac: kernel.mac(),
             driver: endpoints.driver,
             forwarding: endpoints.forwarding,
             prober: endpoints.services,

@@ -6,6 +6,7 @@ use super::own_node::OwnNode;
 use super::stored::machine::Machine;
 use crate::base::config::Config;
 use crate::features::forwarding::leases::MirroredGate;
+use crate::host::identity;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
 use crate::kernel::host_addresses::HostAddresses;
 use crate::kernel::reset_rule::ResetRule;
@@ -125,13 +126,18 @@ fn missing_capability(uplink: &str) -> Option<String> {
 impl Kernel {
     /// `None` if the machine cannot be identified.
     pub(super) fn machine(&self) -> Option<Machine> {
+        let mac = self.mac()?;
+        Some(identity::in_place_of_random_mac(&self.uplink.as_ref()?.name, mac).unwrap_or(mac))
+    }
+
+    pub(super) fn mac(&self) -> Option<Machine> {
         self.uplink.as_ref().map(|uplink| uplink.mac).filter(|mac| *mac != [0; 6])
     }
 
     /// For the status: the fallback levels that stay as they are while the agent runs.
     pub(super) fn fixed_levels(&self) -> Vec<FallbackSeen> {
         let mut levels = vec![gate_level(&self.seen)];
-        if self.machine().is_none() {
+        if self.mac().is_none() {
             levels.push(FallbackSeen {
                 part: "copy detection".into(),
                 rung: "by connections only".into(),

@@ -3,6 +3,7 @@
 pub(crate) mod containers;
 pub(crate) mod docker;
 mod docker_events;
+pub(crate) mod identity;
 pub(crate) mod inspection;
 pub(crate) mod listeners;
 pub(crate) mod logins;
