@@ -138,13 +138,15 @@ impl Deployment<'_> {
         confirm(&format!("{question}{}", vouching.warning()), self.args.yes).await?;
         let _locks = all(join_all(self.servers.iter().map(|server| steps::lock(&server.host))).await)?;
         upgrade::run(&mut self.servers, &upgrader.session, vouching).await?;
+        let mut steps = vouching.next_steps(&self.servers);
+        steps.extend(settle::remaining_problems(&upgrader.session, &Known::default()).await);
         self.record_destinations(&upgrader.context_file);
         let prepared =
             Preparation { site: file.map(|file| file.site).unwrap_or_default(), ..Preparation::default() };
         let (cluster, context) =
             (Some(upgrader.cluster.to_string()), upgrader.context_file.display().to_string());
         let deployed = Deployed { cluster, context, ..self.deployed(None, &prepared) };
-        Ok(Deployed { is_enough: true, ..deployed.with_steps(vouching.next_steps(&self.servers)) })
+        Ok(Deployed { is_enough: true, ..deployed.with_steps(steps) })
     }
 
     async fn install(
