@@ -1,8 +1,10 @@
 //! Coarse runs of an absence. They are apart from `cores`, whose coverage marks they would count for. For more, run
 //! `cargo sim three-weeks`.
 
+use std::process::{Command, Output};
 use stead_sim::mesh::step_log::StepLog;
-use stead_sim::three_weeks::{self, Pace, Summary};
+use stead_sim::three_weeks::{self, Pace, Summary, protected};
+use stead_test_attribute::needs;
 use stead_test_needs::is_long_run;
 
 /// In seed 1 the primary's disk fills up. In seed 3, a server is compromised while another has a full disk.
@@ -14,4 +16,30 @@ fn three_weeks_of_faults_need_no_operator() {
     let outcomes: Vec<_> = seeds.iter().map(play).collect();
     assert!(Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
     assert!(outcomes.iter().all(|outcome| outcome.rebuilds >= 3 && outcome.writes > 1_000), "{outcomes:#?}");
+}
+
+#[test]
+fn the_protected_site_needs_no_command() {
+    stead_proto::sign::mock::switch_on();
+    let seeds = 1..=2;
+    let outcomes = Vec::from_iter(seeds.map(|seed| protected::play(seed, StepLog::default())));
+    assert!(protected::Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
+}
+
+/// A rule is switched off for a whole process, so each run has its own.
+#[needs(release_tier)]
+#[test]
+fn the_protected_site_finds_planted_bugs() {
+    for (flaw, seed, finding) in [
+        ("no-notice", "1", "has set aside uploads"),
+        ("no-fresh-holder", "1", "is demoted"),
+        ("no-silence", "1", "silence has begun no absence"),
+        ("no-full-disk", "5", "could serve"),
+    ] {
+        let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+        let run = sim.args(["three-weeks", "--protected", "--flaw", flaw, "--first", seed]).output();
+        let is_found =
+            |run: &Output| !run.status.success() && String::from_utf8_lossy(&run.stdout).contains(finding);
+        assert!(run.as_ref().is_ok_and(is_found), "{flaw}: {run:?}");
+    }
 }

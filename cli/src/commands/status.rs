@@ -168,12 +168,16 @@ mod tests {
         let mut answers = sample::healthy();
         let until_unix_ms = sample::NOW_UNIX_MS + 21 * DAY_MS;
         for node in 1..=3 {
-            let absence = Absence { index: 100, by: sample::name("ann"), until_unix_ms, rebuilds: 2 };
+            let absence =
+                Absence { index: 100, by: sample::name("ann"), until_unix_ms, rebuilds: 2, silence: None };
             sample::status(&mut answers, node).state.absence = Some(absence);
         }
         insta::assert_snapshot!(shown(&answers).lines().nth(1).unwrap(), @"ann is away until 2027-02-05 08:00:00Z; run `stead away --end` before you work on a server");
         let json = view::mesh(&Agreement::of(&answers)).to_json();
-        assert_eq!(json["absence"], json!({"by": "ann", "until_unix_ms": until_unix_ms, "rebuilds": 2}));
+        assert_eq!(
+            json["absence"],
+            json!({"by": "ann", "until_unix_ms": until_unix_ms, "rebuilds": 2, "unanswered_incident": null})
+        );
         assert_eq!(json["health"], "ok");
     }
 

@@ -123,6 +123,7 @@ fn adopt(mesh: &mut LabMesh, programs: &str) -> anyhow::Result<()> {
     let (name, on): (Name, Vec<Name>) = ("main".parse()?, vec!["a".parse()?, "b".parse()?]);
     let installation = Installation::Directory { data: DATA.into(), programs: programs.into() };
     let spec = DatabaseSpec {
+        waits_for_primary: false,
         on,
         installation,
         port: 6_432,

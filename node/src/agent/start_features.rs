@@ -34,6 +34,7 @@ pub(crate) fn start(
     tasks.spawn(absence::accounting::run(context.clone()));
     tasks.spawn(absence::disks::run(context.clone()));
     tasks.spawn(absence::full_disk::run(context.clone()));
+    tasks.spawn(absence::logins::run(context.clone()));
     tasks.spawn(access::run(context.clone()));
     let mirrors = files::Mirrors::default();
     tasks.spawn(backup::run(

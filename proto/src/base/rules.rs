@@ -127,6 +127,26 @@ pub enum Rule {
     OwnWord,
     /// P17: the token server routes to a holder only on the promises of a majority.
     ProvenHolder,
+
+    // Nobody will come.
+    /// A late copy replaces a primary that stays lost.
+    LateCopy,
+    /// It waits for as long as the commits that it lacks have taken.
+    LateCopyWaits,
+    /// A full disk counts, whether or not the operator has said that he is away.
+    FullDisk,
+    /// An urgent incident without an answer begins an absence.
+    Silence,
+    /// P19: a witness keeps its vote for an hour.
+    WitnessReturns,
+    /// P19: a holder under suspicion does not get the only vote.
+    Suspicion,
+    /// A server is checked as the holder only while it reports that it is.
+    FreshHolder,
+    /// Files that were set aside keep no incident open.
+    Notice,
+    /// A home's failures count for a day.
+    HomeAgain,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.

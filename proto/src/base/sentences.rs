@@ -37,6 +37,21 @@ impl<T: Display> Display for Listed<T> {
     }
 }
 
+/// A time in milliseconds, displayed as "12 s" or "5 min".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lasted(pub u64);
+
+impl Display for Lasted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            ms @ ..1_000 => write!(f, "{ms} ms"),
+            ms @ ..120_000 => write!(f, "{} s", ms / 1_000),
+            ms @ ..7_200_000 => write!(f, "{} min", ms / 60_000),
+            ms => write!(f, "{} h", ms / 3_600_000),
+        }
+    }
+}
+
 /// A field of a first wording. A nested code is displayed in its first wording, too.
 pub(crate) struct First<'a, T>(pub(crate) &'a T);
 

@@ -13,10 +13,10 @@ use crate::features::configuration::ConfigurationSeen;
 use crate::features::database::observed::OwnDatabases;
 use crate::features::database::{self, DatabasesSeen};
 use crate::features::fence::attempts::Attempts;
-use crate::features::files::FilesSeen;
 use crate::features::files::handover::Obstacle;
 use crate::features::files::observed::OwnFiles;
 use crate::features::files::standstill::Standstills;
+use crate::features::files::{self, FilesSeen};
 use crate::features::firewall::FirewallSeen;
 use crate::features::firewall::observed::OwnFirewall;
 use crate::features::forwarding::ForwarderSeen;
@@ -128,6 +128,8 @@ pub enum Observation {
     VisitorsServed(bool),
     /// See [`UpkeepSeen::failed_in_move`].
     FailedInMove(BTreeMap<Name, String>),
+    /// See [`UpkeepSeen::login_unix_ms`].
+    Login(u64),
 }
 
 /// The features' parts in the core.
@@ -258,6 +260,9 @@ impl Mesh {
                 Reaction::NONE
             }
             Observation::Rehearsal(seen) => {
+                if features.release.is_new_pass(seen.as_deref()) {
+                    features.jobs.forget_failures();
+                }
                 features.release.take_rehearsal(seen.map(|seen| *seen));
                 Reaction::NONE
             }
@@ -265,6 +270,7 @@ impl Mesh {
                 features.release.take_progress(index, progress);
                 if features.release.is_mixed() {
                     features.pages.suspend();
+                    features.jobs.forget_failures();
                 }
                 Reaction::BOTH
             }
@@ -304,6 +310,10 @@ impl Mesh {
                 features.upkeep.failed_in_move = jobs;
                 Reaction::REPORT
             }
+            Observation::Login(unix_ms) => {
+                features.upkeep.login_unix_ms = Some(unix_ms);
+                Reaction::REPORT
+            }
             Observation::Sent { name, begun, result } => {
                 self.handovers.take_sent(&name, begun, result);
                 Reaction::RECONSIDER
@@ -314,7 +324,7 @@ impl Mesh {
     /// Adds the observations to a report of this node.
     pub(super) fn with_observations(&self, now: Instant, report: Report) -> Report {
         let (context, features) = (self.context(), &self.features);
-        let full_for = features.disks.full_since(&self.state).map(|since| now.since(since));
+        let full_for = features.disks.full_since().map(|since| now.since(since));
         let full_ms = full_for.map(|span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
         let upkeep = UpkeepSeen {
             full_ms,
@@ -342,9 +352,10 @@ impl Mesh {
     }
 
     /// Features have no timers: they run with each report of this node.
-    pub(super) fn run_features(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn run_features(&mut self, Now { at: now, unix_ms }: Now, out: &mut Vec<Effect>) {
         self.advance_handovers(now, out);
-        self.return_home(now, out);
+        self.call_off_unanswered_moves(now, out);
+        self.return_home(now, unix_ms, out);
         // A request could write into a database whose last changes are sent.
         let may_fetch = self.handovers.is_empty() && !self.features.release.is_mixed();
         let (context, features) = self.context_and_features();
@@ -415,9 +426,9 @@ impl Mesh {
         })
     }
 
-    /// An isolated node has no majority either, but its peers tell of that.
+    /// An isolated node has no majority either, but its peers tell of that. One that has just stood still could hear nobody.
     pub(super) fn notify_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if self.trusts(self.me) {
+        if self.trusts(self.me) && !self.health.was_stalled(now) {
             let (started, is_serving) = (self.started, !self.serving().is_empty());
             let (context, features) = self.context_and_features();
             features.outbox.send_if_alone(context, now, started, is_serving, out);
@@ -457,7 +468,7 @@ impl Mesh {
 
     /// Whether visitors could not write here, or would get a release that is being installed.
     pub(super) fn has_bad_data(&self) -> bool {
-        self.features.disks.full_since(&self.state).is_some() || self.features.release.is_changing()
+        self.features.disks.full_since().is_some() || self.features.release.is_changing()
     }
 
     /// Whether the changes of a database are held. A directory goes on passing new files on.
@@ -474,12 +485,15 @@ impl Mesh {
 
     /// Whether a peer's fresh report shows none of these problems.
     pub(super) fn reports_good_data(&self, now: Instant, peer: NodeId) -> bool {
-        let is_good = |report: &Report| {
-            report.full_ms().is_none()
-                && !report.release().is_some_and(ReleaseSeen::is_changing)
-                && self.features.files.are_good_in(self.context(), report)
-        };
-        self.peer_table.fresh_report(now, peer).is_some_and(is_good)
+        let own = self.features.files.seen(self.context());
+        self.peer_table.fresh_report(now, peer).is_some_and(|report| self.has_good_data(report, &own))
+    }
+
+    /// Whether the author of `report` could go on with the data of a holder that has these files.
+    pub(super) fn has_good_data(&self, report: &Report, of_holder: &BTreeMap<Name, FilesSeen>) -> bool {
+        report.full_ms().is_none()
+            && !report.release().is_some_and(ReleaseSeen::is_changing)
+            && files::observed::could_replace(&self.state.site, &report.files, of_holder)
     }
 
     /// Whether somebody else may be able to log in to a peer.

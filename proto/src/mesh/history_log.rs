@@ -11,7 +11,7 @@
 //!
 //! **Invariant.** Only [`Task::AppendHistory`] and the notifications depend on this module.
 
-use super::{Effect, Mesh, Task};
+use super::{Effect, Mesh, Now, Task};
 use crate::flood::monitor::TrafficSeen;
 use crate::history::{HistorySample, NodeSeen};
 use crate::id::{Name, NodeId};
@@ -71,7 +71,8 @@ pub(super) struct HistorySampler {
 
 impl Mesh {
     /// Takes a sample, and emits a history entry when one is due.
-    pub(super) fn sample_history(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn sample_history(&mut self, time: Now, out: &mut Vec<Effect>) {
+        let now = time.at;
         match self.history_sampler.sampled {
             Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
             Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
@@ -81,7 +82,7 @@ impl Mesh {
         self.history_sampler.sampled = Some(now);
         self.history_sampler.served.retain(|name, _| self.state.plans.contains_key(name));
         if let Some(gap) = self.history_sampler.gap {
-            self.judge_after(gap, now);
+            self.judge_after(gap, time);
         }
         let mut longest = Span::ZERO;
         for name in self.state.plans.keys() {
@@ -96,7 +97,7 @@ impl Mesh {
             longest = longest.max(missed);
         }
         if longest > Span::ZERO {
-            self.features.downtime.add(now, longest);
+            self.features.downtime.add(time, longest);
         }
         self.see_rates(now);
         let recorded = self.history_sampler.recorded.unwrap_or(now);
@@ -111,7 +112,8 @@ impl Mesh {
 
     /// Finds the endpoints that have had no holder since the gap. If the first majority that this node hears after its start has no
     /// promise for one, that was not served while this node did not run either.
-    fn judge_after(&mut self, gap: Gap, now: Instant) {
+    fn judge_after(&mut self, gap: Gap, time: Now) {
+        let now = time.at;
         let reports = Vec::from_iter(self.peer_table.fresh_reports(now));
         let config = &self.state.config;
         let voters_heard = reports.iter().filter(|report| config.voters.contains(&report.from)).count();
@@ -132,7 +134,7 @@ impl Mesh {
             sampler.served.insert(name.clone(), Served { by: None, until: gap.ended, recorded: gap.ended });
             if gap.is_start && !is_promised {
                 if sampler.down_before_start.is_empty() {
-                    self.features.downtime.add_absence(now, sampler.absent);
+                    self.features.downtime.add_absence(time, sampler.absent);
                 }
                 sampler.down_before_start.push(name.clone());
             }

@@ -313,7 +313,7 @@ impl Mesh {
         if !self.joining.is_running() {
             // Most voters may be lost, which is the worst outage of all.
             self.notify_if_alone(now.at, out);
-            return self.sample_history(now.at, out);
+            return self.sample_history(now, out);
         }
         self.tick_leases(now.at, out);
         self.tick_tiebreaker(now.at, out);
@@ -323,7 +323,7 @@ impl Mesh {
         self.report_if_due(now, out);
         self.declare_version(now.at, out);
         self.run_leader_loop(now, out);
-        self.sample_history(now.at, out);
+        self.sample_history(now, out);
     }
 
     fn datagram(&mut self, now: Now, from: NodeId, bytes: &[u8], out: &mut Vec<Effect>) {

@@ -109,7 +109,7 @@ impl Mesh {
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
         self.remember_row(Row { received: now.at, report: report.into(), signed: signed.into() });
-        self.run_features(now.at, out);
+        self.run_features(now, out);
         self.follow_token_server(now.at, out);
     }
 

@@ -13,7 +13,6 @@ use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
 use crate::liveness::Liveness;
-use crate::report::NodeFault;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
 use crate::text::bounded_text;
@@ -118,10 +117,7 @@ fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(IncidentKind, Inci
 }
 
 fn fault_incident(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
-    let mut reasons = node.report.unwell.clone();
-    if node.report.full_ms().is_some() && !reasons.contains(&NodeFault::DiskFull) {
-        reasons.push(NodeFault::DiskFull);
-    }
+    let reasons = node.report.faults();
     let worth = node.liveness == Liveness::Up && !reasons.is_empty();
     worth.then_some((IncidentKind::NodeUnwell(id), IncidentText::Unhealthy { reasons: Listed(reasons) }))
 }
@@ -213,6 +209,9 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         }
         IncidentKind::Database(name) | IncidentKind::DatabaseDown(name) => {
             database::planner::ending(state, inventory, name)
+        }
+        IncidentKind::LateCopy(name) => {
+            state.primary_loss(name).is_none().then_some(IncidentText::LateCopyUnneeded)
         }
         IncidentKind::Firewall(node) => firewall::planner::ending(state, inventory, *node),
         IncidentKind::Integrity(node) | IncidentKind::Access(node) => {

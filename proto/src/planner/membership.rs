@@ -1,4 +1,4 @@
-//! Proposes voter changes: a voter that is unreachable, or has a full disk during an absence, loses its vote until that ends.
+//! Proposes voter changes: a voter that is unreachable, or has a full disk, loses its vote until that ends.
 
 use crate::command::Command;
 use crate::config::{Change, Confirmation};
@@ -52,7 +52,10 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         let why = if state.is_isolated(*node) { Cause::IsIsolated } else { Cause::VoteTaken };
         changes.push((Change::Remove(*node), why));
     }
-    let settled = Span::from_ms(state.site.charter.promote_after_ms.into());
+    let (three, holder) = (state.three_voters(), state.only_holder());
+    // While the holder votes alone, its loss stops the site. So those votes return with their servers.
+    let settled =
+        if three.is_some() { Span::ZERO } else { Span::from_ms(state.site.charter.promote_after_ms.into()) };
     let returned = |node: &NodeId| {
         let up = inventory.is_up(*node);
         up && inventory.nodes.get(node).is_some_and(|found| found.since >= settled)
@@ -65,7 +68,6 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         .copied()
         .filter(|node| state.wants_vote(*node) && !config.voters.contains(node) && returned(node))
         .collect();
-    let (three, holder) = (state.three_voters(), state.only_holder());
     if let Some(three) = three.as_ref().filter(|three| three.iter().any(|node| !is_there(node))) {
         // With two voters, the holder would need the other one again.
         missing.retain(|node| Some(*node) == holder || !holder.is_some_and(|holder| three.contains(&holder)));

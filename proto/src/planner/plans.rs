@@ -23,7 +23,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let propose = |(name, spec): (&Name, &EndpointSpec)| {
         let (parent, seats, reason) = match state.plans.get(name) {
             None => (0, first(state, inventory, name, spec)?, PlanReason::First),
-            Some(plan) => succeed(state, inventory, name, spec, plan)
+            Some(plan) => succeed(state, inventory, name, spec, plan, unix_ms)
                 .or_else(|| refresh(state, inventory, name, spec, plan))
                 .map(|(seats, reason)| (plan.index, seats, reason))?,
         };
@@ -54,6 +54,7 @@ fn succeed(
     name: &Name,
     spec: &EndpointSpec,
     plan: &Plan,
+    unix_ms: u64,
 ) -> Option<(Vec<Successor>, PlanReason)> {
     let witnesses = |node: NodeId| {
         let voters = inventory.reports_of_live(&state.config.voters);
@@ -63,13 +64,20 @@ fn succeed(
         .candidates()
         .into_iter()
         .find(|node| witnesses(*node).len() >= state.config.takeover_quorum())?;
+    // The promises may arrive before the report in which a holder says why it has called an order off.
+    let held = inventory.live_report(successor).and_then(|report| report.lease(name)?.holding);
+    let has_said_why =
+        inventory.live_report(successor).is_some_and(|it| it.called_off(name, plan.origin()).is_some());
+    if held.is_some_and(|epoch| epoch.plan < plan.origin()) && !has_said_why {
+        return None;
+    }
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
     let called_off =
         inventory.live_report(successor).and_then(|report| report.called_off(name, plan.origin()));
     let (because, cause) = called_off
         .filter(|_| plan.seats.first().is_some_and(|seat| seat.node != successor))
         .map(|why| Cause::CalledOff { why: bounded_text(why) })
-        .or_else(|| cause(state, inventory, name, spec, plan, successor))
+        .or_else(|| cause(state, inventory, name, spec, plan, successor, unix_ms))
         .map_or_else(Default::default, |cause| stored(state.version, cause));
     let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
     Some((order(state, inventory, name, spec, Some(successor)), reason))
@@ -82,6 +90,7 @@ fn cause(
     spec: &EndpointSpec,
     plan: &Plan,
     successor: NodeId,
+    unix_ms: u64,
 ) -> Option<Cause> {
     let old = plan.seats.first()?.node;
     let node = state.name_of(old);
@@ -105,7 +114,7 @@ fn cause(
                     .or_else(|| pages::planner::cause(state, report, name))
             });
             let is_return =
-                state.home_of(name) == Some(successor) && state.hindrance(name, successor).is_none();
+                state.home_of(name) == Some(successor) && state.hindrance(name, successor, unix_ms).is_none();
             of_report.unwrap_or(if is_return {
                 Cause::Returned { node: state.name_of(successor) }
             } else {

@@ -367,6 +367,22 @@ impl Report {
         self.upkeep.as_ref()?.full_ms
     }
 
+    /// Why it is unhealthy. The disk of the site's data counts like the agent's own.
+    #[must_use]
+    pub fn faults(&self) -> Vec<NodeFault> {
+        let mut faults = self.unwell.clone();
+        if self.full_ms().is_some() && !faults.contains(&NodeFault::DiskFull) {
+            faults.push(NodeFault::DiskFull);
+        }
+        faults
+    }
+
+    /// See [`upkeep::UpkeepSeen::login_unix_ms`].
+    #[must_use]
+    pub fn login_unix_ms(&self) -> Option<u64> {
+        self.upkeep.as_ref()?.login_unix_ms
+    }
+
     /// Whether the node can append nothing to its log, and so learns of no change.
     #[must_use]
     pub fn stores_nothing(&self) -> bool {

@@ -1,4 +1,5 @@
-//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, its release, and what went wrong in moves.
+//! What a node reports about rebuilds, configuration files, a full disk, locks at providers, pings, its release, logins, and what
+//! went wrong in moves.
 
 use crate::codec::versions::is_default;
 pub use crate::features::configuration::ConfigurationSeen;
@@ -14,7 +15,7 @@ pub struct UpkeepSeen {
     pub locked: BTreeMap<NodeId, String>,
     pub rebuild: Option<RebuildSeen>,
     pub configuration: BTreeMap<Name, ConfigurationSeen>,
-    /// During an absence: for how long the disk of the agent, of a database or of the site's files has been full.
+    /// For how long the disk of the agent, of a database or of the site's files has been full.
     #[serde(default, skip_serializing_if = "is_default")]
     pub full_ms: Option<u32>,
     /// On the server that pings the outside monitors: why the last ping of each has failed, if it has.
@@ -29,6 +30,9 @@ pub struct UpkeepSeen {
     /// By service: how its job has failed when a move last started or stopped it on this node. The text follows the job's name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_in_move: BTreeMap<Name, String>,
+    /// The last login with an operator's key. It is looked for only while an incident has no answer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub login_unix_ms: Option<u64>,
 }
 
 /// A move that would have lost data.

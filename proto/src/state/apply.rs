@@ -68,6 +68,10 @@ impl State {
             Command::Sync { reports } => self.advance_sync(index, &reports),
             Command::Quarantine { certificate, unix_ms } => self.quarantine(index, certificate, unix_ms),
             Command::Follow { report, unix_ms } => self.grant_wish(index, &report, unix_ms),
+            Command::BeginSilence { reports, unix_ms } => self.begin_silence(index, &reports, unix_ms),
+            Command::LateCopy { database, reports, unix_ms } => {
+                self.advance_late_copy(index, &database, &reports, unix_ms)
+            }
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),

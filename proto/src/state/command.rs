@@ -135,7 +135,7 @@ pub enum Command {
     },
     /// Records the updates that a server's report offers for its baseline.
     Baseline(Signed<Report>),
-    /// Ends an absence that has run out, by the clocks in these reports.
+    /// Ends an absence that has run out by the clocks in these reports, or a silence that one of them shows a login for.
     EndAbsence { reports: Vec<Signed<Report>>, unix_ms: u64 },
     /// Takes the next step in replacing a server.
     Rebuild {
@@ -159,6 +159,15 @@ pub enum Command {
     Quarantine { certificate: Certificate, unix_ms: u64 },
     /// Begins the sync that a server's report asks for.
     Follow { report: Signed<Report>, unix_ms: u64 },
+    /// Begins an absence, because an incident has had no answer by the clocks in these reports.
+    BeginSilence { reports: Vec<Signed<Report>>, unix_ms: u64 },
+    /// Announces the takeover by a late copy, carries it out, or calls it off.
+    LateCopy {
+        database: Name,
+        /// Of the voters and the database's servers, and the primary's last one.
+        reports: Vec<Signed<Report>>,
+        unix_ms: u64,
+    },
 }
 
 /// Why a plan may replace its parent.

@@ -13,6 +13,7 @@ use crate::codec::{
 };
 use crate::incident_text::IncidentText;
 use crate::limits::{INCIDENT_LINES_MAX, INCIDENT_TEXT_BYTES_MAX, INCIDENTS_MAX};
+use crate::rules::Rule;
 use crate::sentences::stored;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
@@ -56,6 +57,16 @@ impl State {
             return format!("command of operator {} refused", operator.name);
         }
         kind.title(&|node| self.name_of(node))
+    }
+
+    /// A *notice* is a line that is told once, and keeps no incident open. Returns it until the log has it.
+    pub(crate) fn untold(
+        &self,
+        kind: IncidentKind,
+        notice: IncidentText,
+    ) -> Option<(IncidentKind, IncidentText)> {
+        let is_told = self.incidents.has_told(&kind, &Line::new(self.version, 0, notice.clone()));
+        (!is_told || !Rule::Notice.holds()).then_some((kind, notice))
     }
 }
 
@@ -143,6 +154,15 @@ impl Incidents {
     #[must_use]
     pub fn open(&self, kind: &IncidentKind) -> Option<&Incident> {
         self.iter().rev().find(|incident| incident.closed_unix_ms.is_none() && incident.matter == *kind)
+    }
+
+    /// Whether an incident about `kind` has this line, or is open and has no room for it.
+    pub(crate) fn has_told(&self, kind: &IncidentKind, line: &Line) -> bool {
+        let has_it = |incident: &Incident| {
+            let is_full = incident.closed_unix_ms.is_none() && incident.lines_dropped > 0;
+            is_full || incident.lines.iter().any(|told| told.repeats(line))
+        };
+        self.iter().filter(|incident| incident.matter == *kind).any(has_it)
     }
 
     fn open_mut(&mut self, kind: &IncidentKind) -> Option<&mut Incident> {

@@ -160,7 +160,7 @@ incident_kinds! {
         title: "database {name} is down",
         urgency: Outage, lines: First, ends: WithProblem,
         meaning: "a database's primary does not serve, and no copy has all commits",
-        remedy: "bring that server back, or [promote a copy by hand](databases.md#promote-a-copy-by-hand)",
+        remedy: "nothing: [a late copy](databases.md#a-late-copy) takes over. To lose no commit, bring that server back before then",
     }
     Backup(name: Name) = "backup" {
         title: "backup {name} needs attention",
@@ -275,5 +275,11 @@ incident_kinds! {
         urgency: Urgent, lines: First, ends: WithProblem,
         meaning: "a server has taken over with a copy that [stood still](mirrors.md#when-a-copy-stands-still)",
         remedy: "bring the former holder back. It sets the missing changes aside, and `stead status` says where",
+    }
+    LateCopy(name: Name) = "late-copy" {
+        title: "a late copy of database {name} is to take over",
+        urgency: Outage, lines: First, ends: WithProblem,
+        meaning: "a database's primary is lost, and [a copy that lacks its last commits](databases.md#a-late-copy) replaces it after a wait",
+        remedy: "nothing, or bring the primary back. To keep the site down until then: `stead database wait main`",
     }
 }

@@ -9,7 +9,7 @@ use crate::isolation::EvidenceKind;
 use crate::outside::HostKey;
 use crate::reason::Refusal;
 use crate::report::NodeFault;
-use crate::sentences::{Listed, sentences};
+use crate::sentences::{Lasted, Listed, sentences};
 use crate::text::bounded_text;
 use alloc::string::String;
 use core::net::IpAddr;
@@ -341,6 +341,19 @@ sentences! {
         // Releases that follow.
         OlderReleaseEnded { node: String } = "{node} no longer serves an older release";
         RehearsalPassed { node: String } = "{node} has passed a rehearsal";
+
+        // Silence.
+        Unanswered = "no operator has answered for ten minutes. Until one does, the mesh may do what it may during an absence";
+
+        // Late copies.
+        LateCopyDue { database: Name, primary: String, node: String, wait: Lasted, loss: Lasted }
+            = "unless {primary} serves {database} again, the copy on {node} takes over in {wait}. It may lack the commits of the \
+               last {loss}. To prevent that, run `stead database wait {database}`";
+        LateCopyStopped { by: Name, primary: String } = "{by} has decided to wait for {primary}. No late copy takes over";
+        LateCopyUnneeded = "no late copy has to take over any more";
+        LateCopyPromoted { from: String, to: String, loss: Lasted }
+            = "{to} took over from {from} with a late copy. It may lack the commits of the last {loss}. When {from} returns, \
+               it sets its data aside";
     }
 }
 
@@ -391,6 +404,11 @@ sentences! {
 }
 
 impl Cause {
+    /// Whether the application has failed on a server that lives.
+    pub(crate) const fn is_of_application(&self) -> bool {
+        matches!(self, Self::ServiceFailed { .. } | Self::PageFailed { .. })
+    }
+
     /// The code if there is one, otherwise the text that mesh version 1 stores.
     pub(crate) fn of(cause: Option<Self>, text: &str) -> Self {
         cause.unwrap_or_else(|| Self::Said { text: bounded_text(text) })

@@ -1,16 +1,25 @@
 //! Rule P19: while one of three voters is lost, only the holder votes. So the loss of the other one stops nothing.
 //!
+//! That is a bet: the site is down if the holder is lost next. A lost web server has no current data, so little is risked. A lost witness is
+//! probably rebooting, and the standby could take over once it is back.
+//!
 //! **Invariant.** These are two ordinary changes of the voters, so P2 keeps the proof of one holder. Each needs the signed word of both
 //! remaining nodes, so no node can take the votes by itself.
 
 use super::State;
+use crate::codec::versions::MeshVersion;
 use crate::id::NodeId;
+use crate::incident::IncidentKind;
 use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::report::Report;
+use crate::rules::Rule;
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// Longer than most reboots. Both changes must be over within a minute.
 const LOST_AFTER_MS: u32 = 30_000;
+const WITNESS_LOST_AFTER_MS: u32 = 3_600_000;
+/// The first mesh version in which the holder votes alone only if that is the better bet.
+const BETTER_BET_SINCE: MeshVersion = MeshVersion(23);
 
 impl State {
     /// The three nodes that should vote, if the rule applies.
@@ -36,14 +45,45 @@ impl State {
             reports.get(node).filter(|_| voters.contains(node)).is_some_and(|report| {
                 report.config.index == self.config.index
                     && report.log.applied.saturating_add(CAUGHT_UP_ENTRIES) >= self.applied
-                    && report.reach_of(lost).is_some_and(|reach| reach.heard_ms_ago >= LOST_AFTER_MS)
+                    && report
+                        .reach_of(lost)
+                        .is_some_and(|reach| reach.heard_ms_ago >= self.lost_after_ms(lost))
             })
         };
         if !all.contains(&holder) || !voters.is_subset(&all) || self.quarantines.contains_key(&holder) {
             return None;
         }
+        if self.version >= BETTER_BET_SINCE && !self.may_vote_alone(holder, reports) {
+            return None;
+        }
         let others = || all.iter().copied().filter(|node| *node != holder);
         let lost = others().find(|lost| all.iter().all(|node| node == lost || misses(node, *lost)))?;
         if voters.contains(&lost) { Some(lost) } else { others().find(|node| *node != lost) }
+    }
+
+    /// Once the first vote is gone, the second follows soon: two voters are worse than one or three.
+    fn lost_after_ms(&self, node: NodeId) -> u32 {
+        let is_voting_witness = !self.is_server(node) && self.config.voters.contains(&node);
+        if is_voting_witness && self.version >= BETTER_BET_SINCE && Rule::WitnessReturns.holds() {
+            WITNESS_LOST_AFTER_MS
+        } else {
+            LOST_AFTER_MS
+        }
+    }
+
+    /// Nobody could take the site from a holder that is hostile, or give it to the server that has its database.
+    fn may_vote_alone(&self, holder: NodeId, reports: &BTreeMap<NodeId, Report>) -> bool {
+        let suspicions = [
+            IncidentKind::Demoted,
+            IncidentKind::OutboundFlood,
+            IncidentKind::Access,
+            IncidentKind::HostKey,
+            IncidentKind::Copied,
+        ];
+        let floods = reports.get(&holder).and_then(|report| report.traffic.flood.as_ref());
+        let is_suspect = floods.is_some_and(|flood| flood.ended_unix_ms.is_none())
+            || suspicions.into_iter().any(|kind| self.incidents.open(&kind(holder)).is_some());
+        let has_data = self.plans.keys().all(|endpoint| self.database_lacking_on(endpoint, holder).is_none());
+        has_data && !(is_suspect && Rule::Suspicion.holds())
     }
 }

@@ -43,10 +43,10 @@ pub use quarantines::{QUARANTINE_SINCE, Quarantine};
 
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
-use crate::features::absence::Absence;
+use crate::features::absence::{Absence, Answered};
 use crate::features::backup::BackupRequest;
 use crate::features::configuration::Rollout;
-use crate::features::database::Record;
+use crate::features::database::{LateCopies, Record};
 use crate::features::fence::Fencing;
 use crate::features::files::brake::FilesRequest;
 use crate::features::firewall::FirewallTrial;
@@ -148,6 +148,11 @@ pub struct State {
     /// By endpoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: BTreeMap<Name, Moves>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub answered: Answered,
+    /// By database.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub late_copies: BTreeMap<Name, LateCopies>,
 }
 
 /// One version of the site.
@@ -209,6 +214,8 @@ impl State {
             quarantines: BTreeMap::new(),
             forced_moves: BTreeMap::new(),
             moves: BTreeMap::new(),
+            answered: Answered::default(),
+            late_copies: BTreeMap::new(),
         }
     }
 

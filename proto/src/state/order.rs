@@ -121,6 +121,8 @@ pub enum Act {
     SyncKept { release: u64, on: BTreeSet<NodeId> },
     /// Have each standby rehearse now.
     Rehearse,
+    /// Let no late copy replace the lost primary of this database.
+    WaitForPrimary(Name),
 }
 
 /// The steps of a drill.
@@ -161,6 +163,7 @@ impl Act {
             | Self::Recover(_)
             | Self::ReplaceCopy { .. }
             | Self::ForcePrimary { .. }
+            | Self::WaitForPrimary(_)
             | Self::TryFirewall(_)
             | Self::AcceptFiles { .. }
             | Self::ExpectFiles(_)
@@ -196,6 +199,7 @@ impl Act {
             Self::Drill { .. } => "drill",
             Self::ReplaceCopy { .. } => "replace-copy",
             Self::ForcePrimary { .. } => "force-primary",
+            Self::WaitForPrimary(_) => "wait-for-primary",
             Self::RunBackup { .. } => "run-backup",
             Self::TryFirewall(_) => "try-firewall",
             Self::AcceptFiles { .. } => "accept-files",

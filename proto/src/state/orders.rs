@@ -114,6 +114,7 @@ impl State {
             Act::ExpectFiles(digests) => self.expect_files(index, digests),
             Act::AnnounceChanges { node, until_unix_ms } => self.announce_changes(node, until_unix_ms)?,
             Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
+            Act::WaitForPrimary(database) => self.wait_for_primary(index, &database, &operator, unix_ms)?,
             Act::ForcePrimary { database, node } => {
                 self.force_primary(index, &database, node, &operator, unix_ms)?
             }
@@ -121,6 +122,8 @@ impl State {
         self.baselines.of.retain(|node, _| self.members.contains_key(node));
         if invited {
             self.mark_ticket_used(&key, unix_ms);
+        } else {
+            self.take_answer_by_order(index);
         }
         if let Some(operator) = self.operators.get_mut(&key) {
             operator.serial = order.serial;
@@ -167,6 +170,7 @@ impl State {
         self.adapt_moves(&site);
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
+        self.late_copies.retain(|name, _| site.databases.contains_key(name));
         self.forced_moves.retain(|name, _| site.endpoints.contains_key(name));
         self.files.retain(|name, _| site.files.contains_key(name));
         self.backups.retain(|name, _| site.servers_of_backup(name).is_some());

@@ -55,6 +55,9 @@ impl State {
         }
         self.plans.insert(endpoint.clone(), plan);
         if let Some(moved) = moved {
+            if matches!(&moved, IncidentText::Moved { cause, .. } if cause.is_of_application()) {
+                self.rehearse_after_failure(index);
+            }
             let kind = IncidentKind::Move(endpoint.clone());
             let serves = IncidentText::Serves { node: first };
             // Lists show only the last line, beside a title that speaks of a move.

@@ -255,6 +255,10 @@ sentences! {
         // Kept releases, and rehearsals.
         NoSuchRelease { release: u64 } = "release {release} is no longer kept: `stead sync --list` shows those that are";
         NoRehearsal = "the site has no `rehearse = true` under [release]";
+
+        // Late copies.
+        NoLateCopy { database: Name }
+            = "no late copy of {database} is about to take over. To forbid that for good, write `promote_late_copy = false` in its section";
     }
 }
 

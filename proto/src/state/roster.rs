@@ -23,7 +23,8 @@ pub struct Member {
 
 impl Member {
     /// Whether `address`, in canonical form, is one of its registered addresses.
-    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
+    #[must_use]
+    pub fn has_address(&self, address: IpAddr) -> bool {
         self.addresses.iter().any(|known| known.ip().to_canonical() == address)
     }
 }

@@ -14,7 +14,7 @@ use stead_proto::outside::HostKey;
 use stead_proto::plan::PlanError;
 use stead_proto::reason::Reason;
 use stead_proto::report::NodeFault;
-use stead_proto::sentences::Listed;
+use stead_proto::sentences::{Lasted, Listed};
 
 use crate::parts::{UNIX_MS, changes, name};
 use crate::sample::{Samples, every};
@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 94] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 95] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -119,10 +119,11 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 94] {
         NotQuarantined { node: text() };
         NoSuchRelease { release: 70_000 };
         NoRehearsal;
+        NoLateCopy { database: name("main") };
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 152] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 157] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -276,6 +277,11 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 152] {
         MoveCalledOff { to: text(), why: text() };
         OlderReleaseEnded { node: text() };
         RehearsalPassed { node: text() };
+        Unanswered;
+        LateCopyDue { database: name("main"), primary: text(), node: text(), wait: Lasted(70_000), loss: Lasted(300) };
+        LateCopyStopped { by: name("ann"), primary: text() };
+        LateCopyUnneeded;
+        LateCopyPromoted { from: text(), to: text(), loss: Lasted(300) };
     )
 }
 

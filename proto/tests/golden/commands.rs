@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 30] {
+fn acts() -> [(&'static str, Act); 31] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -47,6 +47,7 @@ fn acts() -> [(&'static str, Act); 30] {
         ForceMove { endpoint: name("www"), to: NodeId(300) };
         SyncKept { release: 70_000, on: [NodeId(300)].into() };
         Rehearse;
+        WaitForPrimary(name("main"));
     )
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 45] {
+fn matters() -> [(&'static str, IncidentKind); 46] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -134,6 +135,7 @@ fn matters() -> [(&'static str, IncidentKind); 45] {
         Rehearsal(NodeId(300));
         Standstill(name("up"));
         FilesLost(name("up"));
+        LateCopy(name("main"));
     )
 }
 
@@ -153,7 +155,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 22] {
+fn commands() -> [(&'static str, Command); 24] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -196,6 +198,8 @@ fn commands() -> [(&'static str, Command); 22] {
         Sync { reports: Vec::new() };
         Quarantine { certificate: tribunal::certificate(), unix_ms: UNIX_MS };
         Follow { report: reports::signed().remove(0), unix_ms: UNIX_MS };
+        BeginSilence { reports: Vec::new(), unix_ms: UNIX_MS };
+        LateCopy { database: name("main"), reports: Vec::new(), unix_ms: UNIX_MS };
     )
 }
 

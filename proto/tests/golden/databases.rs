@@ -70,7 +70,10 @@ pub(crate) fn add(samples: &mut Samples) {
         patience_ms: 2_000,
         endpoint: Some(name("www")),
         is_direct: false,
+        waits_for_primary: false,
     };
+    let waiting = DatabaseSpec { waits_for_primary: true, ..spec.clone() };
+    samples.add("database::DatabaseSpec::waits_for_primary", waiting, LIMIT);
     samples.add("database::DatabaseSpec::is_direct", DatabaseSpec { is_direct: true, ..spec.clone() }, LIMIT);
     let record = Record {
         revision: 253,

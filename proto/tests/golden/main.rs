@@ -40,6 +40,7 @@ mod sample;
 mod sites;
 mod traffic;
 mod tribunal;
+mod unattended;
 mod upkeep;
 mod views;
 
@@ -79,6 +80,7 @@ pub(crate) fn all() -> Samples {
     moves::add(&mut samples);
     placement::add(&mut samples);
     accounting::add(&mut samples);
+    unattended::add(&mut samples);
     samples
 }
 

@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 20] = [
+const UNREACHED: [(&str, &str); 21] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -41,10 +41,11 @@ const UNREACHED: [(&str, &str); 20] = [
     ("NotQuarantined", "quarantines came later than the sample"),
     ("NoSuchRelease", "releases came later than the sample"),
     ("NoRehearsal", "releases came later than the sample"),
+    ("NoLateCopy", "databases came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 121] = [
+const PROPOSED: [&str; 126] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -166,6 +167,11 @@ const PROPOSED: [&str; 121] = [
     "MoveCalledOff",
     "OlderReleaseEnded",
     "RehearsalPassed",
+    "Unanswered",
+    "LateCopyDue",
+    "LateCopyStopped",
+    "LateCopyUnneeded",
+    "LateCopyPromoted",
 ];
 
 /// One command and the state that it is applied to.

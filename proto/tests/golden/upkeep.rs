@@ -113,7 +113,8 @@ fn site(samples: &mut Samples) {
 }
 
 fn records(samples: &mut Samples) {
-    let absence = Absence { index: 70_000, by: name("ann"), until_unix_ms: UNIX_MS, rebuilds: 1 };
+    let absence =
+        Absence { index: 70_000, by: name("ann"), until_unix_ms: UNIX_MS, rebuilds: 1, silence: None };
     let rebuild = Rebuild { epoch: 70_000, old: genesis().members.remove(0), stage: RebuildStage::Ordered };
     let rollout = Rollout {
         stable: tree().into(),

@@ -77,6 +77,8 @@ fn state() -> State {
         quarantines: BTreeMap::new(),
         forced_moves: BTreeMap::new(),
         moves: BTreeMap::new(),
+        answered: Default::default(),
+        late_copies: BTreeMap::new(),
         files: BTreeMap::new(),
     }
 }

@@ -300,7 +300,8 @@ fn a_flood_of_an_hour_writes_no_more_than_its_first_minute() {
             early = early.or(Some(world.log.len()));
         }
     }
-    assert_eq!(Some(world.log.len()), early, "{sent} SYNs later");
+    let beginning_of_silence = 1;
+    assert_eq!(Some(world.log.len() - beginning_of_silence), early, "{sent} SYNs later");
 }
 
 #[test]

@@ -15,8 +15,8 @@ use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
 use stead_proto::what_if::SimulatedMesh;
 
-const FLOOR: Position = Position { timeline: 1, lsn: 100 };
-const LATER: Position = Position { timeline: 1, lsn: 200 };
+pub(crate) const FLOOR: Position = Position { timeline: 1, lsn: 100 };
+pub(crate) const LATER: Position = Position { timeline: 1, lsn: 200 };
 
 #[test]
 fn a_copy_takes_over_together_with_the_endpoint() {
@@ -196,6 +196,7 @@ pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
         installation: Installation::Unit("postgresql@15-main".into()),
         port: 6_432,
         alone: Alone::Write,
+        waits_for_primary: false,
         patience_ms: 2_000,
         endpoint: Some(www()),
         is_direct: false,
@@ -212,7 +213,7 @@ pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
     (world, all)
 }
 
-fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
+pub(crate) fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
     let revision = world.state_at(world.log.len()).databases.get(&name()).map_or(0, |record| record.revision);
     let request = change.map(|change| Request { revision, nonce: 1, change });
     let stage = if request.is_none() { Stage::Primary } else { Stage::Waiting };
@@ -227,7 +228,7 @@ fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
     report(world, node, seen);
 }
 
-fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
+pub(crate) fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
     let (relay_key, copies) = (key(node.0 as u8).public(), [(name(), seen)].into());
     let seen = DatabasesSeen {
         relay_key,

@@ -1,4 +1,4 @@
-//! A full disk that nobody will free, because the operator is away. `rebuilds` covers the server's replacement.
+//! A full disk, which nobody may be there to free. `rebuilds` covers the server's replacement.
 
 use crate::databases::{protected, record};
 use crate::forwarding::forwarding;
@@ -14,13 +14,9 @@ use stead_proto::mesh::{Event, Observation};
 use stead_proto::report::NodeFault;
 
 #[test]
-fn a_full_primary_loses_endpoint_and_database_but_only_during_an_absence() {
+fn a_full_primary_loses_endpoint_and_database() {
     let (mut world, [primary, copy, _]) = protected(false);
     report(&mut world, primary, Observation::FullDisk(true));
-    world.run_ms(5_000);
-    assert_eq!((world.holders(), record(&world).primary), (vec![primary], primary));
-
-    leave(&mut world, DAY_MS);
     world.run_ms(3_000);
 
     assert!(world.holders().len() == 1 && world.holders() != [primary]);
@@ -35,7 +31,6 @@ fn a_full_primary_loses_endpoint_and_database_but_only_during_an_absence() {
 #[test]
 fn nothing_moves_to_a_server_that_is_full_too() {
     let (mut world, all @ [primary, ..]) = protected(false);
-    leave(&mut world, DAY_MS);
     all.into_iter().rev().for_each(|node| report(&mut world, node, Observation::FullDisk(true)));
     world.run_ms(10_000);
     assert_eq!((world.holders(), record(&world).primary), (vec![primary], primary));
@@ -44,7 +39,6 @@ fn nothing_moves_to_a_server_that_is_full_too() {
 #[test]
 fn a_full_server_takes_over_last() {
     let (mut world, holder) = settled(3);
-    leave(&mut world, DAY_MS);
     let (full, other) = (others(&world, holder)[0], others(&world, holder)[1]);
     report(&mut world, full, Observation::FullDisk(true));
     for (failing, next) in [(holder, other), (other, full)] {
@@ -57,7 +51,6 @@ fn a_full_server_takes_over_last() {
 #[test]
 fn a_full_holder_hands_over_to_a_server_without_a_token_only_if_it_forwards() {
     for (mut world, moves) in [(forwarding(Serve::One).0, true), (found_by_name(), false)] {
-        leave(&mut world, DAY_MS);
         let holder = world.holders()[0];
         others(&world, holder).into_iter().for_each(|node| tell(&mut world, node, unable()));
         report(&mut world, holder, Observation::FullDisk(true));

@@ -123,6 +123,28 @@ fn a_move_is_called_off_whichever_side_keeps_the_changes_from_arriving() {
 }
 
 #[test]
+fn the_log_says_why_a_move_was_called_off_even_if_the_holders_report_is_late() {
+    let (mut world, holder, to) = with_sqlite(MeshVersion::NEWEST);
+    assert_ne!(world.leader, Some(to));
+    world.order(Act::Move { endpoint: www(), to });
+    pass_ms(&mut world, 2_000);
+    world.net.mute.insert(holder);
+    report_sent(&mut world, holder, Err(Obstacle::CannotRead));
+    pass_ms(&mut world, 700);
+    world.net.mute.clear();
+    assert_stays(&mut world, holder, "cannot read");
+}
+
+#[test]
+fn a_move_is_called_off_if_its_successor_never_asks() {
+    let (mut world, holder, to) = with_sqlite(MeshVersion::NEWEST);
+    world.net.asks_only.insert(to, [].into());
+    world.order(Act::Move { endpoint: www(), to });
+    pass_ms(&mut world, 45_000);
+    assert_stays(&mut world, holder, "is not ready");
+}
+
+#[test]
 fn a_move_that_was_called_off_can_be_ordered_again() {
     let (mut world, holder, to) = with_sqlite(MeshVersion::NEWEST);
     for (result, serves) in [(Err(Obstacle::Slow), holder), (Ok(()), to)] {

@@ -1,12 +1,14 @@
 //! Two of three nodes are lost, a minute apart (rule P19). The world checks at each step that at most one serves.
 
 use crate::hosts::state;
-use crate::isolation::others;
+use crate::isolation::{flood, flooding, others};
 use crate::rebuilds::change_site;
 use crate::world::{World, settled};
 use stead_proto::config::Change;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Now;
+use stead_proto::order::Act;
+use stead_proto::roster::Role;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -36,6 +38,31 @@ fn nobody_takes_over_from_a_holder_that_may_go_on_alone() {
     world.boot(NodeId(3));
     world.run_ms(20_000);
     assert_eq!(world.holders(), [holder]);
+}
+
+#[test]
+fn a_witness_keeps_its_vote_for_an_hour() {
+    let mut world = with_rule();
+    let holder = world.holders()[0];
+    let witness = *others(&world, holder).last().unwrap();
+    world.order(Act::SetRole { node: witness, role: Role::Witness });
+    world.run_ms(1_000);
+    world.crash(witness);
+    world.run_ms(59 * MINUTE_MS);
+    assert_eq!(state(&world).config.voters.len(), 3);
+    world.run_ms(2 * MINUTE_MS);
+    assert_eq!(state(&world).config.voters, [holder].into());
+}
+
+#[test]
+fn a_holder_under_suspicion_does_not_get_the_only_vote() {
+    let mut world = with_rule();
+    let holder = world.holders()[0];
+    let lost = *others(&world, holder).last().unwrap();
+    world.crash(lost);
+    flood(&mut world, holder, &flooding());
+    world.run_ms(MINUTE_MS);
+    assert_ne!(state(&world).config.voters, [holder].into());
 }
 
 #[test]

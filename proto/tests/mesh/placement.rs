@@ -1,9 +1,9 @@
 //! A holder that waits for a fault to end, and an endpoint that returns home.
 
-use crate::hosts::state;
+use crate::hosts::{state, unix_ms};
 use crate::jobs::{cold, run_until};
 use crate::notifications::{name_recipient, titles};
-use crate::rebuilds::change_site;
+use crate::rebuilds::{change_site, leave};
 use crate::releases::add_release;
 use crate::world::{World, settled, web, www};
 use stead_proto::features::jobs::spec::{Job, JobTarget};
@@ -11,6 +11,7 @@ use stead_proto::features::placement::Hindrance;
 use stead_proto::features::placement::spec::{Home, Patience, Placement};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
+use stead_proto::limits::DAY_MS;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::{Act, Drill};
 use stead_proto::report::ServiceSeen;
@@ -193,7 +194,34 @@ fn the_site_comes_home_until_that_keeps_failing() {
         assert!(waited_ms >= HOME_AFTER_MS.into());
         assert_eq!(world.holders() == [home], returns);
     }
-    assert_eq!(state(&world).hindrance(&www(), home), Some(Hindrance::KeepsFailing));
+    assert_eq!(state(&world).hindrance(&www(), home, unix_ms(&world)), Some(Hindrance::KeepsFailing));
+}
+
+#[test]
+fn a_home_that_was_lost_three_times_gets_the_site_again_a_day_later() {
+    let (mut world, home) = with_home();
+    for _ in 0..3 {
+        assert_eq!(world.holders(), [home]);
+        world.crash(home);
+        let (other, _) = world.until_served(Some(home), 20_000);
+        world.run_ms(5_000);
+        world.boot(home);
+        ms_until_moved(&mut world, other, 40_000);
+        world.run_ms(2_000);
+    }
+    let (state, now) = (state(&world), unix_ms(&world));
+    assert_eq!(state.hindrance(&www(), home, now), Some(Hindrance::KeepsFailing));
+    assert_eq!(state.hindrance(&www(), home, now + DAY_MS), None);
+}
+
+#[test]
+fn the_site_comes_home_during_an_absence() {
+    let (mut world, home) = with_home();
+    leave(&mut world, DAY_MS);
+    let other = fail_for_a_moment(&mut world, home);
+    ms_until_moved(&mut world, other, 20_000);
+    world.run_ms(2_000);
+    assert_eq!(world.holders(), [home]);
 }
 
 #[test]
@@ -207,7 +235,7 @@ fn the_site_stays_where_the_operator_works_or_has_put_it() {
     world.run_ms(1_000);
     world.handle(other, Observation::Work(false).into());
     assert_eq!(ms_until_moved(&mut world, other, 20_000), 20_000);
-    assert_eq!(state(&world).hindrance(&www(), home), Some(Hindrance::Ordered));
+    assert_eq!(state(&world).hindrance(&www(), home, unix_ms(&world)), Some(Hindrance::Ordered));
 }
 
 fn patient(patience: Patience) -> (World, NodeId) {

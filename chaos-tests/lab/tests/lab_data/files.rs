@@ -41,7 +41,10 @@ fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
             )?;
         }
         lab.until_status_says("has two versions of a file in uploads")?;
-        lab.until_status_says("directory uploads needs attention")?;
+        lab.until_status_says("mesh ok")?;
+        lab.until("the log has the notice", |lab| {
+            Ok(lab.stead("incidents")?.contains("directory uploads needs attention").then_some(()))
+        })?;
 
         lab.write_password(2)?;
         lab.back_up(|spec| (spec.of, spec.proof.query, spec.proof.least) = (name.clone(), None, 4))?;
@@ -200,7 +203,7 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
             inside(lab, 0, "sqlite3 shop.db.lost-* 'select group_concat(note) from entries'")?
                 == "first,second,unsent"
         );
-        lab.until_status_says("a had changes of shop that the other servers lack")?;
+        lab.until_status_says("a has set aside unsent changes of shop")?;
 
         lab.write_password(2)?;
         lab.back_up(|spec| (spec.of, spec.proof.least) = (name.clone(), 3))?;

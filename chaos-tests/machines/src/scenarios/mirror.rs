@@ -113,7 +113,7 @@ pub(super) fn mistakes(world: &mut World) -> anyhow::Result<()> {
     print!("{}", is_told("lost many files")?);
     laptop.enter("stead files reject forge")?;
     has_pictures(512)?;
-    discard_lost_files(&laptop)?;
+    wait_for_both_copies(&laptop)?;
 
     println!("it is accepted, and the state before is restored");
     let [holder, _] = holder_and_standby(&laptop)?;
@@ -179,17 +179,12 @@ fn cut_power(world: &mut World, laptop: &Laptop, round: u32) -> anyhow::Result<(
         "power cut {round}: the writes of {lost_s:.1} s are missing, and `stead status` had said {stated_s} s"
     );
     ensure!(lost_s <= stated_s);
-    discard_lost_files(laptop)?;
+    wait_for_both_copies(laptop)?;
     laptop.wait_for("stead status").map(drop)
 }
 
-fn discard_lost_files(laptop: &Laptop) -> anyhow::Result<()> {
-    let discard = "for on in $({ stead status || true; } | grep -oP 'web.(?= had changes)'); do ssh $on rm -rf /var/lib/stead/files/forge/lost; done";
-    laptop
-        .wait_for(&format!(
-            "{discard}; [ $({{ stead status --all || true; }} | grep -c '^forge .* ok ') = 2 ]"
-        ))
-        .map(drop)
+fn wait_for_both_copies(laptop: &Laptop) -> anyhow::Result<()> {
+    laptop.wait_for("[ $({ stead status --all || true; } | grep -c '^forge .* ok ') = 2 ]").map(drop)
 }
 
 fn holder_and_standby(laptop: &Laptop) -> anyhow::Result<[&'static str; 2]> {

@@ -46,5 +46,6 @@ pub(crate) fn database(servers: &[NodeId], alone: Alone) -> DatabaseSpec {
         patience_ms: 2_000,
         endpoint: Some(www()),
         is_direct: false,
+        waits_for_primary: false,
     }
 }

@@ -8,6 +8,7 @@
 
 mod application;
 mod certificate;
+mod cold;
 mod faults;
 mod outcome;
 pub mod protected;

@@ -2,7 +2,7 @@
 
 use super::application::Application;
 use super::certificate::Certificate;
-use super::protected::ColdApplication;
+use super::cold::ColdApplication;
 use super::site;
 use crate::models::database::Postgres;
 use crate::models::dns::{Router, Zone};

@@ -198,7 +198,7 @@ pub(super) async fn check(session: &Session, args: &AwayArgs) -> Result<Away, Fa
     let absence = PlannedAbsence {
         now_unix_ms: now_unix_ms(),
         until: until.clone(),
-        is_started: args.start || state.absence.as_ref().is_some_and(lasts),
+        is_started: args.start || (state.is_absence_declared() && state.absence.as_ref().is_some_and(lasts)),
         allows_uncovered_data: args.allow_uncovered_data,
         forecasts: forecasts.into_iter().filter_map(forecast).collect(),
         comparisons,

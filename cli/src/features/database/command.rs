@@ -1,4 +1,4 @@
-//! `stead database`: the two decisions about a database that only an operator may make.
+//! `stead database`: the decisions about a database that only an operator may make.
 
 use super::json::{Database, DatabaseState};
 use crate::agreement::Agreement;
@@ -12,14 +12,15 @@ use std::io::IsTerminal as _;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 
-/// Replace a database copy, or choose a primary by hand
+/// Replace a database copy, choose a primary, or wait for a lost one
 ///
 /// Needs the admin role. `stead status --all` shows the databases.
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "\
 Examples:
   stead database replace main --on b
-  stead database promote main --on b --accept-loss")]
+  stead database promote main --on b --accept-loss
+  stead database wait main")]
 pub(crate) enum DatabaseCommand {
     /// Set aside the other data on a server, and make a copy there
     #[command(after_long_help = "\
@@ -37,7 +38,7 @@ Examples:
     },
     /// Make a copy the primary, although it may lack commits
     #[command(after_long_help = "\
-Use this only if the primary is lost and no copy has taken over. To move a healthy database, move its endpoint or drain its server.
+Use this only if the primary is lost, and you cannot wait until a late copy takes over by itself. To move a healthy database, move its endpoint or drain its server.
 
 Examples:
   stead database promote main --on b --accept-loss
@@ -48,6 +49,20 @@ Examples:
         /// Do not ask: commits that only the old primary has are lost; the same as --yes
         #[arg(long, alias = "yes")]
         accept_loss: bool,
+    },
+    /// Keep a late copy from taking over, until the lost primary returns
+    #[command(after_long_help = "\
+The site stays down meanwhile, and no commit is lost. `stead database promote` ends the wait.
+
+Examples:
+  stead database wait main
+  stead database wait main --json")]
+    Wait {
+        /// The database's name in site.toml
+        database: Name,
+        /// Accepted for scripts; this command never asks
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -64,6 +79,7 @@ pub(crate) async fn run(session: &Session, command: &DatabaseCommand) -> Result<
     let done = match command {
         DatabaseCommand::Replace { copy, .. } => replace(session, copy).await?,
         DatabaseCommand::Promote { copy, accept_loss } => promote(session, copy, *accept_loss).await?,
+        DatabaseCommand::Wait { database, .. } => wait(session, database).await?,
     };
     finish(session, &done)
 }
@@ -101,6 +117,15 @@ async fn promote(session: &Session, copy: &CopyArgs, accept_loss: bool) -> Resul
     };
     done.carried_out = Some(until(session, &format!("waiting until {on} serves the database"), serves).await);
     Ok(done)
+}
+
+async fn wait(session: &Session, database: &Name) -> Result<Done, Failure> {
+    session.submitter()?;
+    let answers = session.ask().await;
+    let text = format!(
+        "no late copy of {database} takes over. Bring its primary back, or run `stead database promote {database} --on SERVER`"
+    );
+    order(session, Act::WaitForPrimary(database.clone()), &answers, text).await
 }
 
 impl CopyArgs {

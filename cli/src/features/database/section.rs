@@ -23,8 +23,10 @@ pub(crate) fn read(table: &Table<'_>, site: &Site) -> Option<DatabaseSpec> {
         table.get("patience").and_then(|value| value.ms(DATABASE_PATIENCE_MS_MIN..=PATIENCE_MS_MAX, "2s"));
     let endpoint: Option<Name> = table.get("endpoint").and_then(|value| value.parse("name", "\"www\""));
     let is_direct = table.get("relay").and_then(|value| value.flag()) == Some(false);
+    let waits_for_primary = table.get("promote_late_copy").and_then(|value| value.flag()) == Some(false);
     table.finish();
     Some(DatabaseSpec {
+        waits_for_primary,
         is_direct,
         on: on?,
         installation: installation?,
@@ -91,6 +93,9 @@ pub(crate) fn write(name: &Name, spec: &DatabaseSpec) -> String {
     if spec.is_direct {
         lines.set("relay", false);
     }
+    if spec.waits_for_primary {
+        lines.set("promote_late_copy", false);
+    }
     lines.set("alone", quoted(spec.alone.as_str()));
     lines.set("patience", quoted(&ms_text(spec.patience_ms)));
     spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));
@@ -126,7 +131,7 @@ mod tests {
         let text = format!(
             "{ENDPOINT}[database.main]\non = ['a', 'b']\nunit = 'postgresql@15-main'\n\
              [database.other]\non = ['b', 'a']\ndirectory = '/srv/pg/data/'\nprograms = '/opt/pg/bin'\nport = 7000\n\
-             alone = 'Wait'\npatience = '5s'\n[database.third]\non = ['a', 'b']\ncontainer = 'app-db-1'\nport = 7001\n"
+             alone = 'Wait'\npatience = '5s'\n[database.third]\non = ['a', 'b']\ncontainer = 'app-db-1'\nport = 7001\npromote_late_copy = false\n"
         );
         let site = SiteFile::parse("site.toml", &text).unwrap().site;
         let specs = site.databases.values().map(|database| {
@@ -140,6 +145,7 @@ mod tests {
                 (7_001, Alone::Write, 2_000, true)
             ]
         );
+        assert!(site.databases.values().map(|spec| spec.waits_for_primary).eq([false, false, true]));
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
     }
 

@@ -2,7 +2,7 @@
 
 use super::json::{Files, FilesKind};
 use crate::findings::Facts;
-use crate::json::Severity::{Advice, Fault, Risk, Unchecked};
+use crate::json::Severity::{Advice, Fault, Notice, Risk, Unchecked};
 use crate::json::{Finding, FindingKind as Kind};
 use crate::words::terminal_safe;
 use std::collections::BTreeSet;
@@ -38,10 +38,29 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Unchecked.finding(Kind::Files, format!("{text}.")).about(name).on(node));
         }
     }
+    found.extend(set_aside(facts));
     found.extend(near_limits(facts));
     found.extend(facts.of_incidents(Fault, Kind::Files, |kind| {
         matches!(kind, IncidentKind::Standstill(_) | IncidentKind::FilesLost(_))
     }));
+    found
+}
+
+fn set_aside(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (_, status) in facts.statuses() {
+        let server = facts.state.name_of(status.own.from);
+        for (name, seen) in &status.own.files {
+            if let Some(notice) = seen.set_aside.as_deref().map(terminal_safe) {
+                found.push(
+                    Notice
+                        .finding(Kind::Files, format!("{server} {notice}"))
+                        .about(name.as_str())
+                        .on(&server),
+                );
+            }
+        }
+    }
     found
 }
 

@@ -77,8 +77,9 @@ fn user_of(file: &str) -> Option<&str> {
 fn away_from_home(facts: &Facts<'_>, name: &Name) -> Option<Finding> {
     let (home, node) = facts.state.site.home_of(name).zip(facts.state.home_of(name))?;
     let holder = facts.agreement.holding(name).holder.filter(|holder| *holder != node)?;
+    let unix_ms = facts.agreement.recent_report_of(holder).map_or(0, |report| report.unix_ms);
     let (holder, server) = (facts.state.name_of(holder), &home.server);
-    let outlook = match facts.state.hindrance(name, node) {
+    let outlook = match facts.state.hindrance(name, node, unix_ms) {
         Some(why) => format!("It does not return now, because {why}."),
         None => format!(
             "It tries to return when that has been well for {}, and nobody is logged in on {holder}.",

@@ -26,7 +26,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(floating_ips(site));
     // With `[rebuild]`, that says so.
     if !absence.is_started && site.rebuild.is_none() && (site.follows() || !site.databases.is_empty()) {
-        let text = "Until an absence has begun, the mesh leaves some answers to a break-in to you.";
+        let text = "Until an absence has begun, the mesh waits ten minutes for you before some answers to a break-in.";
         let remedy = format!("Run `stead away {} --start` when you leave.", absence.until.typed);
         found.push(Advice.finding(Kind::Isolation, text).remedy(remedy));
     }

@@ -133,12 +133,14 @@ pub struct Mesh {
 /// A time in which the mesh may do more without an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Absence {
-    /// The operator who began it.
+    /// The operator who began it, or `nobody`.
     pub by: String,
     /// When it ends by itself.
     pub until_unix_ms: u64,
     /// How many rebuilds have begun in it.
     pub rebuilds: u8,
+    /// The incident that has begun it, because no operator has answered. `null` if an operator has begun it.
+    pub unanswered_incident: Option<u64>,
 }
 
 /// The overall health of the mesh.

@@ -34,7 +34,12 @@ pub(super) fn headline(mesh: &Mesh, paint: Paint) -> String {
             "mesh version {version}; it rises when all servers support a newer one: {waits_for}"
         );
     }
-    if let Some(Absence { by, until_unix_ms, .. }) = &mesh.absence {
+    if let Some(Absence { unanswered_incident: Some(incident), .. }) = &mesh.absence {
+        let _ = writeln!(
+            text,
+            "nobody has answered incident {incident}, so the mesh acts as during an absence; a login or `stead away --end` ends that"
+        );
+    } else if let Some(Absence { by, until_unix_ms, .. }) = &mesh.absence {
         let until = date(*until_unix_ms);
         let _ =
             writeln!(text, "{by} is away until {until}; run `stead away --end` before you work on a server");

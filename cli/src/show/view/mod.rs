@@ -52,6 +52,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
             by: absence.by.to_string(),
             until_unix_ms: absence.until_unix_ms,
             rebuilds: absence.rebuilds,
+            unanswered_incident: absence.silence.map(|silence| silence.incident),
         }),
         nodes,
         forwarders: forwarding::view::forwarders(agreement),

@@ -23,6 +23,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
     let seen = liveness(agreement, id);
     let serving =
         status.into_iter().flat_map(|status| &status.endpoints).filter(|endpoint| endpoint.serving.is_some());
+    let faults = status.map(|status| status.own.faults()).unwrap_or_default();
     Node {
         name: member.map_or_else(|| heard.name.to_string(), |member| member.name.to_string()),
         id: id.0,
@@ -48,12 +49,8 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         applied: status.map(|status| status.state.applied),
         serves: serving.map(|endpoint| endpoint.name.to_string()).collect(),
         waiting: status.and_then(|status| status.waiting.clone()),
-        faults: status.into_iter().flat_map(|status| &status.own.unwell).map(ToString::to_string).collect(),
-        unwell: status
-            .into_iter()
-            .flat_map(|status| &status.own.unwell)
-            .map(|fault| fault.as_str().into())
-            .collect(),
+        faults: faults.iter().map(ToString::to_string).collect(),
+        unwell: faults.iter().map(|fault| fault.as_str().into()).collect(),
         reach: status
             .into_iter()
             .flat_map(|status| &status.own.reach)

@@ -1,4 +1,4 @@
-//! During an absence, tells the core when the disk of a database or of the site's files is full.
+//! Tells the core when the disk of a database or of the site's files is full.
 //!
 //! The store notices that only for its own directory, and only once the space that is reserved for root is gone too.
 
@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stead_proto::mesh::Observation;
+use stead_proto::state::State;
 
 use crate::features::Context;
 use crate::features::database::DataDirectories;
@@ -23,7 +24,8 @@ pub(crate) async fn run(mut context: Context) {
     // The version of the site, and the time.
     let mut last_lookup: Option<(u64, Instant)> = None;
     loop {
-        let state = context.state_where(|state| was_full || state.absence.is_some()).await;
+        let has_data = |state: &State| !state.site.files.is_empty() || !state.site.databases.is_empty();
+        let state = context.state_where(|state| was_full || (state.is_server(me) && has_data(state))).await;
         if last_lookup.is_none_or(|(version, at)| version != state.site_version || at.elapsed() >= FIND_EVERY)
         {
             last_lookup = Some((state.site_version, Instant::now()));

@@ -342,8 +342,8 @@ fn seen(
             .failure
             .as_ref()
             .map(|why| format!("cannot read a part of {name}: {why}"))
-            .or(followers.iter().find_map(of_peer))
-            .or(totals.conflict.as_ref().map(conflict)),
+            .or(followers.iter().find_map(of_peer)),
+        set_aside: totals.conflict.as_ref().map(conflict),
         ..FilesSeen::default()
     }
 }

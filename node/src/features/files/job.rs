@@ -173,6 +173,7 @@ impl Job {
     pub(super) fn report(&self, mut seen: FilesSeen, problem: &mut Option<String>) {
         seen.unsaved = self.saves.unsaved(Instant::now());
         seen.problem = seen.problem.as_deref().map(bounded_text);
+        seen.set_aside = seen.set_aside.as_deref().map(bounded_text);
         if let Some(news) = seen.problem.as_ref().filter(|_| seen.problem != *problem) {
             tracing::warn!(event = %log_events::FILES_PROBLEM, files = %self.name, "this server {news}");
         }

@@ -29,6 +29,7 @@ mod saves;
 mod scripts;
 #[cfg(test)]
 mod seeded;
+mod set_aside;
 #[cfg(test)]
 mod tests;
 mod trash;

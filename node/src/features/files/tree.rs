@@ -454,13 +454,14 @@ impl Tree {
         self.as_owner(|| Ok(renameat(&self.root, from, &self.root, to)?))
     }
 
-    pub(super) fn name_that_begins(&self, start: &str) -> Option<String> {
-        let names = self.as_owner(|| fs::read_dir(&self.path)).ok()?.flatten().map(|entry| entry.file_name());
-        names
+    pub(super) fn names_that_begin(&self, start: &str) -> Vec<String> {
+        let entries = self.as_owner(|| fs::read_dir(&self.path)).into_iter().flatten().flatten();
+        entries
+            .map(|entry| entry.file_name())
             .take(FILES_MAX)
             .filter_map(|name| name.into_string().ok())
             .filter(|name| name.starts_with(start))
-            .min()
+            .collect()
     }
 
     fn create_new(&self, name: &str) -> io::Result<File> {

@@ -44,7 +44,7 @@ impl Authors {
                 && scan.found.get(&change.name).is_none_or(|found| found.is_packaged);
             let is_operators = self.judged.get(&key).copied().unwrap_or_else(|| {
                 let read = || sshd_journal::sessions(&Root::of_this_server());
-                state.absence.is_none()
+                !state.is_absence_declared()
                     && !is_program
                     && baseline.is_made_by_operator(change, sessions.get_or_insert_with(read))
             });

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 22;
+const NEWEST: u8 = 23;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -390,6 +390,22 @@ pub const ADDED: &[Added] = &[
     Added { version: 22, to: "Request", name: "Restrictions" },
     Added { version: 22, to: "Answer", name: "Restrictions" },
     Added { version: 22, to: "Inspection", name: "gaps" },
+    Added { version: 23, to: "State", name: "answered" },
+    Added { version: 23, to: "State", name: "late_copies" },
+    Added { version: 23, to: "Absence", name: "silence" },
+    Added { version: 23, to: "UpkeepSeen", name: "login_unix_ms" },
+    Added { version: 23, to: "FilesSeen", name: "set_aside" },
+    Added { version: 23, to: "DatabaseSpec", name: "waits_for_primary" },
+    Added { version: 23, to: "Command", name: "BeginSilence" },
+    Added { version: 23, to: "Command", name: "LateCopy" },
+    Added { version: 23, to: "Act", name: "WaitForPrimary" },
+    Added { version: 23, to: "IncidentKind", name: "LateCopy" },
+    Added { version: 23, to: "IncidentText", name: "Unanswered" },
+    Added { version: 23, to: "IncidentText", name: "LateCopyDue" },
+    Added { version: 23, to: "IncidentText", name: "LateCopyStopped" },
+    Added { version: 23, to: "IncidentText", name: "LateCopyUnneeded" },
+    Added { version: 23, to: "IncidentText", name: "LateCopyPromoted" },
+    Added { version: 23, to: "Reason", name: "NoLateCopy" },
 ];
 
 /// Whether an added field has its default value and can be omitted.

@@ -1,6 +1,6 @@
 //! Whether this server's disks are full, for its reports and for the choice of a holder.
 
-use crate::state::State;
+use crate::rules::Rule;
 use crate::time::Instant;
 
 #[derive(Debug, Default)]
@@ -23,9 +23,9 @@ impl OwnDisks {
         self.update(now);
     }
 
-    /// Since when this server has a full disk that nobody will free.
-    pub(crate) fn full_since(&self, state: &State) -> Option<Instant> {
-        self.full_since.filter(|_| state.absence.is_some())
+    /// Since when this server has a full disk.
+    pub(crate) fn full_since(&self) -> Option<Instant> {
+        self.full_since.filter(|_| Rule::FullDisk.holds())
     }
 
     fn update(&mut self, now: Instant) {

@@ -1,4 +1,4 @@
-//! Proposes the end of an absence.
+//! Proposes the beginning of a silence, and the end of an absence.
 
 use crate::command::Command;
 use crate::inventory::Inventory;
@@ -8,6 +8,15 @@ use alloc::vec::Vec;
 
 pub(crate) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Option<Command> {
     let live: Vec<&Report> = inventory.live_reports().collect();
-    let is_over = state.is_absence_over(&live);
-    is_over.then(|| Command::EndAbsence { reports: inventory.evidence(&state.config.voters), unix_ms })
+    let evidence = || {
+        let mut nodes = state.config.voters.clone();
+        let believed = live.iter().filter(|report| !state.quarantines.contains_key(&report.from));
+        nodes.extend(believed.max_by_key(|report| report.login_unix_ms()).map(|report| report.from));
+        inventory.evidence(&nodes)
+    };
+    if state.is_absence_over(&live) {
+        return Some(Command::EndAbsence { reports: evidence(), unix_ms });
+    }
+    state.overdue_incident(&live)?;
+    Some(Command::BeginSilence { reports: evidence(), unix_ms })
 }

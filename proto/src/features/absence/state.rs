@@ -1,9 +1,9 @@
 //! Begins and ends the operator's absence.
 //!
-//! **Invariant.** Only an admin begins one. It ends by his command, or when the clocks of a majority of voters are past its
-//! end; a leader cannot end it earlier.
+//! **Invariant.** One that an admin has begun ends by his command, or when the clocks of a majority of voters are past its
+//! end; a leader cannot end it earlier. [`super::silence`] has the other kind.
 
-use super::Absence;
+use super::{Absence, silence};
 use crate::command::Outcome;
 use crate::evidence;
 use crate::features::fence::spec::FencePolicy;
@@ -28,15 +28,14 @@ impl State {
         self.absence.iter().map(|absence| absence.until_unix_ms).fold(policy.until_unix_ms, u64::max)
     }
 
-    /// Whether these reports show that the absence has run out.
+    /// Whether these reports show that the absence has run out, or that the operator is back.
     pub(crate) fn is_absence_over(&self, reports: &[&Report]) -> bool {
-        self.absence
-            .as_ref()
-            .is_some_and(|absence| self.time_of_majority(reports) >= Some(absence.until_unix_ms))
+        let has_run_out = |absence: &Absence| self.time_of_majority(reports) >= Some(absence.until_unix_ms);
+        self.absence.as_ref().is_some_and(has_run_out) || self.answering_login(reports).is_some()
     }
 
-    /// Whether a node's own report shows a disk that has been full for `ms`. During an absence nobody will free it, so the
-    /// node then counts as lost.
+    /// Whether a node's own report shows a disk that has been full for `ms`. Nobody may be there to free it, so the node
+    /// then counts as lost.
     pub(crate) fn is_full_for(&self, node: NodeId, ms: u32, reports: &[&Report]) -> bool {
         let shows = |report: &&Report| {
             report.from == node
@@ -45,7 +44,7 @@ impl State {
                     .time_of_majority(reports)
                     .is_some_and(|now| now <= report.unix_ms.saturating_add(REPORT_AGE_MS_MAX))
         };
-        self.absence.is_some() && reports.iter().any(shows)
+        (self.version >= silence::SINCE || self.absence.is_some()) && reports.iter().any(shows)
     }
 
     /// The latest time that the clocks of a majority of voters have reached.
@@ -69,8 +68,13 @@ impl State {
             return Err(Reason::AbsenceTooLong.into());
         }
         let by = by.name.clone();
-        self.absence =
-            until_unix_ms.map(|until_unix_ms| Absence { index, by: by.clone(), until_unix_ms, rebuilds: 0 });
+        self.absence = until_unix_ms.map(|until_unix_ms| Absence {
+            index,
+            by: by.clone(),
+            until_unix_ms,
+            rebuilds: 0,
+            silence: None,
+        });
         let line = match lasts_ms {
             Some(ms) => {
                 self.fences_spent = 0;
@@ -88,10 +92,17 @@ impl State {
         reports: &[Signed<Report>],
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
-        if !self.is_absence_over(&Vec::from_iter(evidence::verified(self, reports).values())) {
+        let reports = evidence::verified(self, reports);
+        let reports = Vec::from_iter(reports.values());
+        if !self.is_absence_over(&reports) {
             return Err(Reason::NotDue.into());
         }
-        self.absence = None;
+        if let Some(login_unix_ms) = self.answering_login(&reports) {
+            self.answered.login_unix_ms = login_unix_ms;
+        }
+        if let Some(Absence { rebuilds, silence: Some(_), .. }) = self.absence.take() {
+            self.answered.rebuilds = rebuilds;
+        }
         self.note(index, &IncidentKind::Roster, unix_ms, IncidentText::AbsenceEnded);
         Ok(Outcome::Done)
     }

@@ -85,6 +85,7 @@ mod tests {
         let server: Name = "web1".parse().unwrap();
         let mut site = Site::default();
         let database = DatabaseSpec {
+            waits_for_primary: false,
             on: vec![server.clone()],
             installation: Installation::Container("db".into()),
             port: 6_432,

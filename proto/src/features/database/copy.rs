@@ -67,7 +67,12 @@ impl Following {
                 return self.keep_unusable(turn, record, primary, problem);
             }
             unusable @ (Ok(None) | Err(_)) => {
-                copy_anew(turn, primary, Action::Copy { keeps_old: unusable.is_err() });
+                if !copy_anew(turn, primary, Action::Copy { keeps_old: unusable.is_err() })
+                    && let Data::Present { system_id, marker: Some(marker), .. } = facts.local.data
+                    && system_id == record.system_id
+                {
+                    turn.step.seen.followed = marker.epoch;
+                }
                 return;
             }
         };

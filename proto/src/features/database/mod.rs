@@ -4,7 +4,7 @@
 //! database server, and asks for changes in its signed report.
 //!
 //! **Invariant.** Every copy in [`Record::synced`] has every acknowledged commit, and only such a copy is promoted.
-//! No clock or lease is needed for that:
+//! The exception is a [late copy](LateCopies), after a wait. No clock or lease is needed for that:
 //!
 //! - DB1. A copy joins in this order: the primary provably waits for it, it has everything from before, the log names it.
 //! - DB2. It leaves in the opposite order: the log, then the primary's setting.
@@ -23,6 +23,7 @@ pub mod bridge;
 mod census;
 mod copy;
 mod keeper;
+mod late;
 mod local;
 pub(crate) mod observed;
 pub(crate) mod planner;
@@ -39,6 +40,7 @@ use serde::{Deserialize, Serialize};
 
 pub use census::{CENSUS_ROWS_MAX, Census, Content, Newcomer};
 pub use keeper::{Confirmed, Keeper};
+pub use late::{LATE_COPIES_SINCE, LateCopies, PrimaryLoss};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
 pub use primary::FAILBACK_AFTER;
 pub use record::{Change, Position, Record, Request, Takeover};

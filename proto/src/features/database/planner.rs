@@ -11,7 +11,7 @@ use crate::report::Report;
 use crate::sign::Signed;
 use crate::state::State;
 use crate::text::bounded_text;
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, format, vec::Vec};
 
 /// The takeovers by copies that are due.
 pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
@@ -44,21 +44,35 @@ pub(crate) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> V
 }
 
 /// Whether the author of `report` does not hear the primary's server, but still promises it the endpoint, as while that agent restarts.
-/// Without the relay, the application there could use no other primary. So the database must not leave before the site does.
+/// A takeover would end the application's sessions. Without the relay, it could then use no primary at all.
 fn awaits_holder(state: &State, name: &Name, primary: NodeId, report: &Report) -> bool {
-    let Some(spec) = state.site.databases.get(name).filter(|spec| spec.is_direct) else { return false };
+    let Some(spec) = state.site.databases.get(name) else { return false };
     let promised = spec.endpoint.as_ref().and_then(|endpoint| report.lease(endpoint)?.promised);
     let is_silent = report.reach_of(primary).is_some_and(|reach| reach.heard_ms_ago >= spec.patience_ms);
     is_silent && promised.is_some_and(|(to, _)| to == primary)
 }
 
-/// The requests of the primaries, and adoptions.
+/// The requests of the primaries, adoptions, and the steps for late copies.
 pub(crate) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let request = |name: &Name| {
         let by = state.databases.get(name).map(|record| record.primary).or(state.database_origin(name))?;
         command(state, inventory, name, by, &[by].into(), unix_ms).filter(|_| inventory.is_up(by))
     };
-    state.site.databases.keys().filter_map(request).collect()
+    let next = |name: &Name| request(name).or_else(|| late_copy(state, inventory, name, unix_ms));
+    state.site.databases.keys().filter_map(next).collect()
+}
+
+fn late_copy(state: &State, inventory: &Inventory, name: &Name, unix_ms: u64) -> Option<Command> {
+    let (primary, servers) = (state.databases.get(name)?.primary, state.database_servers(name));
+    let has_say = |node: &NodeId| {
+        let is_asked = state.config.voters.contains(node) || servers.contains(node);
+        let is_sure = |report| !awaits_holder(state, name, primary, report);
+        *node == primary || (is_asked && inventory.live_report(*node).is_some_and(is_sure))
+    };
+    let nodes = || inventory.nodes.iter().filter(|(id, _)| has_say(id)).map(|(_, node)| node);
+    state.next_late_step(name, &Vec::from_iter(nodes().map(|node| &*node.report)))?;
+    let reports = nodes().map(|node| Signed::clone(&node.signed)).collect();
+    Some(Command::LateCopy { database: name.clone(), reports, unix_ms })
 }
 
 fn command(
@@ -91,6 +105,14 @@ pub(crate) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind
             for problem in report.database_problems(name, &state.name_of(report.from)) {
                 let line = IncidentText::DatabaseProblem { problem: bounded_text(&problem) };
                 lines.push((IncidentKind::Database(name.clone()), line));
+            }
+            if let Some(directory) = report.database(name).and_then(|seen| seen.set_aside.as_ref()) {
+                let notice = format!("has set aside its earlier data of {name} in {directory}");
+                let line = IncidentText::DataProblem {
+                    node: state.name_of(report.from),
+                    problem: bounded_text(&notice),
+                };
+                lines.extend(state.untold(IncidentKind::Database(name.clone()), line));
             }
         }
         let Some(record) = state.databases.get(name) else { continue };

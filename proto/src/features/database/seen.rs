@@ -37,7 +37,7 @@ pub struct DatabaseSeen {
     pub stage: Stage,
     /// What a primary has flushed, or a copy has replayed. `None` if unknown, or if the data is not this database's.
     pub position: Option<Position>,
-    /// From a copy: the last epoch whose primary it has followed.
+    /// From a copy: the last epoch whose primary it has followed, or was. It also tells of data that waits to be set aside.
     pub followed: u64,
     /// From the primary: what all synchronous copies have replayed.
     pub confirmed: Position,

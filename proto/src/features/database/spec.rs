@@ -37,6 +37,9 @@ pub struct DatabaseSpec {
     /// Whether the application uses the database on its own server, without the relay. The primary then never leaves the holder.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_direct: bool,
+    /// Whether no late copy takes over, however long the primary is lost.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waits_for_primary: bool,
 }
 
 /// Where the database is, and how it is started.

@@ -2,8 +2,8 @@
 //!
 //! **Invariant.** A change is a request in the signed report of the server that it concerns. A copy replaces a
 //! primary that has not asked for it only if a majority of the voters sign that the primary is silent, or if the
-//! primary signs during an absence that its disk is full, or is in quarantine. A copy in quarantine replaces none.
-//! Only during an absence does a copy that may lack commits replace a primary, and only an isolated one.
+//! primary signs that its disk is full, or is in quarantine. A copy in quarantine replaces none.
+//! During an absence, the best copy replaces an isolated primary at once. [`super::late`] has all other takeovers that may lose commits.
 
 use super::spec::{DatabaseSpec, Engine};
 use crate::codec::versions::MeshVersion;
@@ -86,7 +86,7 @@ impl State {
     /// Whether new data in a primary's place on `node` can be an operator's work. A hostile primary could otherwise make its copies useless.
     #[must_use]
     pub fn accepts_new_database_on(&self, node: NodeId) -> bool {
-        self.version >= REPLACEMENT_SINCE && self.absence.is_none() && !self.is_quarantined(node)
+        self.version >= REPLACEMENT_SINCE && !self.is_absence_declared() && !self.is_quarantined(node)
     }
 
     /// The record after an entry at `index` with the request of `by`, if that would be accepted.
@@ -184,7 +184,9 @@ impl State {
         let next = next.ok_or_else(|| Reason::DatabaseChangeUnjustified { database: name.clone() })?;
         let (is_promotion, is_forced, node) =
             (next.epoch == index, next.epoch_min == index, self.name_of(by));
-        let line = match self.databases.insert(name.clone(), next).map(|before| before.primary) {
+        let before = self.databases.insert(name.clone(), next);
+        self.track_late_copies(name, before.as_ref(), unix_ms);
+        let line = match before.map(|before| before.primary) {
             None => IncidentText::DatabaseAdopted { node },
             Some(_) if !is_promotion => return Ok(Outcome::Done),
             Some(before) if is_forced && before == by => IncidentText::DatabaseAdopted { node },
@@ -222,6 +224,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let record = self.record_with_copy(name, node)?;
         *record = Record::begin(index, node, record.system_id);
+        self.track_late_copies(name, None, unix_ms);
         let line = IncidentText::DatabaseForced { by: by.name.clone(), node: self.name_of(node) };
         self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
         Ok(Outcome::Done)

@@ -43,6 +43,8 @@ pub enum Obstacle {
     CannotTake,
     /// The successor could not become the primary of a database.
     NotSynchronous,
+    /// It has not asked for the endpoint, as with a service that fails.
+    NotReady,
     Silent,
     Slow,
 }
@@ -70,6 +72,7 @@ impl Obstacle {
             Self::NotSynchronous => {
                 format!("{to} has no synchronous copy of {data}. `stead status` says why")
             }
+            Self::NotReady => format!("{to} is not ready to serve {data}. `stead why {data}` says why"),
             Self::Silent => format!("{to} did not answer about {data}"),
             Self::Slow => format!("the last changes of {data} did not reach {to} in time"),
         }

@@ -78,6 +78,9 @@ pub struct FilesSeen {
     /// On a holder whose Redis saves here without a log.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unsaved: Option<unsaved::Unsaved>,
+    /// What it has last set aside, when and where, until somebody deletes that. It completes a sentence, like `problem`, and is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set_aside: Option<String>,
 }
 
 impl FilesSeen {

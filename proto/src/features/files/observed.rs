@@ -1,11 +1,13 @@
 //! This server's directories and SQLite databases, for its reports and for the choice of a holder.
 
 use super::FilesSeen;
-use crate::id::Name;
+use crate::id::{Name, NodeId};
 use crate::mesh::Context;
-use crate::report::Report;
 use crate::site::Site;
 use alloc::collections::BTreeMap;
+
+/// A copy that follows is at most so far behind.
+const CURRENT_MS_MAX: u32 = 30_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnFiles(BTreeMap<Name, FilesSeen>);
@@ -37,14 +39,30 @@ impl OwnFiles {
     pub(crate) fn lacks_database(&self, site: &Site) -> bool {
         lacks_database(site, &self.0)
     }
+}
 
-    /// Whether a peer's report shows a good copy of everything of which this server holds a change, and no held change.
-    pub(crate) fn are_good_in(&self, context: Context<'_>, report: &Report) -> bool {
-        let has_copy = |name: &Name| report.files.get(name).is_some_and(|seen| seen.files > 0);
-        report.files.values().all(|seen| !seen.is_held)
-            && !lacks_database(&context.state.site, &report.files)
-            && self.seen(context).iter().all(|(name, seen)| !seen.is_held || has_copy(name))
-    }
+/// Whether a server holds no change, and has a good copy of all that only the holder writes, and of all that the holder has a held
+/// change in. A server that has not reported a copy yet has none.
+pub(crate) fn could_replace(
+    site: &Site,
+    files: &BTreeMap<Name, FilesSeen>,
+    of_holder: &BTreeMap<Name, FilesSeen>,
+) -> bool {
+    let has_copy = |name: &Name| files.get(name).is_some_and(|seen| seen.files > 0);
+    let is_needed = |(name, seen): &(&Name, &FilesSeen)| {
+        seen.is_held || (seen.files > 0 && site.files.get(*name).is_some_and(|spec| spec.writer().is_some()))
+    };
+    files.values().all(|seen| !seen.is_held)
+        && !lacks_database(site, files)
+        && of_holder.iter().filter(is_needed).all(|(name, _)| has_copy(name))
+}
+
+/// Whether a server with these files gets the changes of `holder`. A move to one that does not would stop the application in vain.
+pub(crate) fn follows(site: &Site, files: &BTreeMap<Name, FilesSeen>, holder: NodeId) -> bool {
+    let is_of_holder = |name: &Name| site.files.get(name).is_some_and(|spec| spec.writer().is_some());
+    // Its problem may be with a third server.
+    let is_current = |seen: &FilesSeen| seen.behind_ms.get(&holder).is_some_and(|ms| *ms <= CURRENT_MS_MAX);
+    files.iter().all(|(name, seen)| !is_of_holder(name) || seen.problem.is_none() || is_current(seen))
 }
 
 /// Whether the SQLite or Redis data of a server is not copied at all, so that its data may be of any age.

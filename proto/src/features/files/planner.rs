@@ -13,10 +13,14 @@ pub(crate) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind
     let mut lines = Vec::new();
     for name in state.site.files.keys() {
         for report in inventory.reports_of_live(&state.files_servers(name)) {
-            lines.extend(report.files.get(name).and_then(|seen| seen.problem.as_deref()).map(|problem| {
-                let (node, problem) = (state.name_of(report.from), bounded_text(problem));
-                (IncidentKind::Files(name.clone()), IncidentText::DataProblem { node, problem })
-            }));
+            let Some(seen) = report.files.get(name) else { continue };
+            let kind = || IncidentKind::Files(name.clone());
+            let line = |text| IncidentText::DataProblem {
+                node: state.name_of(report.from),
+                problem: bounded_text(text),
+            };
+            lines.extend(seen.problem.as_deref().map(|problem| (kind(), line(problem))));
+            lines.extend(seen.set_aside.as_deref().and_then(|notice| state.untold(kind(), line(notice))));
         }
         lines.extend(standstills(state, inventory, name));
     }

@@ -38,6 +38,12 @@ impl Baseline {
         open.clone().all(|session| self.key_files(session).next().is_some()) && open.any(could_make)
     }
 
+    /// Whether an administrator has logged in, with a key that the baseline has. A key for deployments or backups belongs to another user.
+    #[must_use]
+    pub fn is_of_operator(&self, session: &Session) -> bool {
+        self.is_administrator(&session.user) && self.key_files(session).next().is_some()
+    }
+
     /// Those that have the key of this login.
     fn key_files<'a>(&'a self, session: &'a Session) -> impl Iterator<Item = &'a str> {
         let keys = self.items.keys().filter_map(|name| name.rsplit_once(" key "));

@@ -2,6 +2,7 @@
 
 use super::baseline::IntegritySeen;
 use crate::id::NodeId;
+use crate::incident::IncidentKind;
 use crate::mesh::Context;
 use alloc::boxed::Box;
 
@@ -20,7 +21,10 @@ impl OwnIntegrity {
     /// Whether the operator is away, and only this peer has changed system files. An upgrade changes them everywhere.
     pub(crate) fn has_changed_alone(&self, context: Context<'_>, peer: NodeId) -> bool {
         let has_changes = |seen: Option<&IntegritySeen>| seen.is_some_and(|seen| seen.count > 0);
-        context.state.absence.is_some()
+        // A change from before a silence may be the last thing that he did.
+        let incident = context.state.incidents.open(&IncidentKind::Integrity(peer));
+        let is_not_his = incident.is_some_and(|incident| context.state.was_absent_at(incident.id));
+        (context.state.is_absence_declared() || is_not_his)
             && !has_changes(self.0.as_deref())
             && context.peers().filter(|node| has_changes(reported_by(context, *node))).eq([peer])
     }

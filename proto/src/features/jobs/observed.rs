@@ -7,7 +7,7 @@ use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::liveness::Row;
 use crate::mesh::Context;
-use crate::report::{Report, ServiceSeen};
+use crate::report::{Report, ServiceSeen, serves};
 use crate::rules::Rules;
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
@@ -22,6 +22,8 @@ pub(crate) const STEADY_START_WITHIN: Span = Span::from_ms(300_000);
 const STARTED_AFTER: Span = Span::from_ms(10_000);
 /// An application that has failed here is not tried again for this long. Otherwise one that fails everywhere would move all the time.
 const FAILURE_COUNTS_FOR: Span = Span::from_ms(300_000);
+/// Without rehearsals, it is tried again once it has worked elsewhere for so long: it does not fail everywhere.
+const WORKS_ELSEWHERE_FOR: Span = Span::from_ms(20_000);
 /// A server whose last report is so much older than a lease may have started a guard since that freezes nothing.
 const FREEZE_COUNTS_FOR: Span = Span::from_ms(10_000);
 
@@ -60,6 +62,8 @@ struct EndpointJobs {
     has_ended: bool,
     freezes: bool,
     failed: BTreeMap<Name, (Instant, String)>,
+    /// When no other server last served the endpoint with healthy services.
+    unserved_at: Instant,
 }
 
 impl OwnJobs {
@@ -131,6 +135,13 @@ impl OwnJobs {
         }
     }
 
+    /// The application has passed a rehearsal here, or is being replaced.
+    pub(crate) fn forget_failures(&mut self) {
+        for jobs in self.endpoints.values_mut() {
+            jobs.failed.clear();
+        }
+    }
+
     /// The endpoints of which this server runs no job.
     pub(crate) fn idle(&self, now: Instant) -> BTreeSet<Name> {
         self.endpoints
@@ -163,9 +174,15 @@ impl OwnJobs {
                 self.orders.get(endpoint).is_some_and(|order| matches!(order.permit, Permit::Run(_)));
             let is_needed =
                 |name| site.endpoints.get(endpoint).is_some_and(|spec| spec.services.contains(name));
+            if !works_elsewhere(context, now, endpoint) || site.rehearses() {
+                jobs.unserved_at = now;
+            }
+            let may_fail_everywhere = now.since(jobs.unserved_at) < WORKS_ELSEWHERE_FOR;
             jobs.failed.retain(|name, (at, _)| {
-                now.since(*at) < FAILURE_COUNTS_FOR && site.services.contains_key(name)
+                may_fail_everywhere && now.since(*at) < FAILURE_COUNTS_FOR && site.services.contains_key(name)
             });
+            // An application that had no permit or no database has not failed by itself.
+            let had_its_chance = has_permit && jobs.tenure.is_some_and(|(tenure, _)| tenure.is_data_writable);
             for (name, target) in site.holder_services(endpoint) {
                 let seen = match jobs.tenure {
                     Some((tenure, _)) => {
@@ -173,7 +190,10 @@ impl OwnJobs {
                     }
                     None => jobs.on_standby(name),
                 };
-                if let (ServiceSeen::Down(why), Some(_), true) = (&seen, jobs.tenure, is_needed(name)) {
+                if let ServiceSeen::Down(why) = &seen
+                    && had_its_chance
+                    && is_needed(name)
+                {
                     jobs.failed.insert(name.clone(), (now, why.clone()));
                 }
                 all.insert(name.clone(), seen);
@@ -194,6 +214,7 @@ impl EndpointJobs {
             has_ended: false,
             freezes: false,
             failed: BTreeMap::new(),
+            unserved_at: Instant::ZERO,
         }
     }
 
@@ -298,6 +319,12 @@ fn jobs_on(
     } else {
         OtherJobs::Unknown
     }
+}
+
+fn works_elsewhere(context: Context<'_>, now: Instant, endpoint: &Name) -> bool {
+    let Some(spec) = context.state.site.endpoints.get(endpoint) else { return false };
+    let mut reports = context.peers().filter_map(|node| context.peer_table.fresh_report(now, node));
+    reports.any(|report| report.holds(endpoint) && serves(report, spec))
 }
 
 /// Before the first plan, an application that runs is left alone on all servers.

@@ -12,7 +12,9 @@ pub(super) const fn is_part(kind: &IncidentKind) -> bool {
                 | IncidentKind::NodeLost(_)
                 | IncidentKind::NodeUnwell(_)
                 | IncidentKind::Files(_)
+                | IncidentKind::Standstill(_)
                 | IncidentKind::Backup(_)
+                | IncidentKind::Rehearsal(_)
         )
 }
 
@@ -39,5 +41,12 @@ pub(super) const fn is_cause(kind: &IncidentKind) -> bool {
 
 /// Whether commits may be lost.
 pub(super) const fn is_loss(text: Option<&IncidentText>) -> bool {
-    matches!(text, Some(IncidentText::DatabaseSalvaged { .. } | IncidentText::DatabaseForced { .. }))
+    matches!(
+        text,
+        Some(
+            IncidentText::DatabaseSalvaged { .. }
+                | IncidentText::DatabaseForced { .. }
+                | IncidentText::LateCopyPromoted { .. }
+        )
+    )
 }

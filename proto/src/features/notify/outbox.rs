@@ -299,9 +299,9 @@ impl Recipient {
             let entry = Entry { pending: one, waited, is_repeat: self.last.contains_key(kind) && !one.begun };
             if self.delivered.contains(&one.key()) {
                 continue;
-            } else if !kinds::is_part(kind) {
+            } else if !kinds::is_part(kind) && !Orders::have_made(one.incident) {
                 others.push(entry);
-            } else if one.begun || !orders.explain(one.incident, now.unix_ms) {
+            } else if kinds::is_part(kind) && (one.begun || !orders.explain(one.incident, now.unix_ms)) {
                 entries.push(entry);
             } else if one.phase == Phase::Over {
                 self.delivered.insert(one.key());
@@ -334,7 +334,7 @@ impl Recipient {
         }
         Some(Due {
             pending: entries.iter().map(|entry| entry.pending).collect(),
-            message: wording::of_story(&story, now.unix_ms),
+            message: wording::of_story(&story),
             heard: Some(Heard { at: now.at, is_down: story.is_down() }),
         })
     }
@@ -343,8 +343,7 @@ impl Recipient {
 /// Those that the recipient should still hear of.
 fn unheard_outages(downtime: &Downtime, heard: Heard, orders: &Orders<'_>, now: Now) -> Vec<Outage> {
     let is_news = |outage: &&Outage| {
-        let is_planned =
-            orders.explain_outage(outage.began_unix_ms(now.at, now.unix_ms), outage.lasted.as_ms());
+        let is_planned = orders.explain_outage(outage.began_unix_ms, outage.lasted.as_ms());
         // A short one that no incident has brought up is not blamed on a later one.
         let is_forgotten = outage.lasted < story::OUTAGE_MIN && now.at.since(outage.last) > NEWS_FOR;
         heard.is_down || !(is_planned || is_forgotten)

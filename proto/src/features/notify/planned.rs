@@ -1,9 +1,9 @@
-//! Tells what an operator's own move, drain, drill or sync brings with it from what nobody expected.
+//! Tells what an operator's own command brings with it, or the site's return to its home, from what nobody expected.
 //!
 //! **Invariant.** The loss of a server is never planned, and neither is anything that takes longer than [`PLANNED_MS_MAX`].
 
 use super::kinds::{is_loss, is_passing};
-use crate::incident::{Incident, IncidentKind};
+use crate::incident::{Incident, IncidentKind, Line};
 use crate::incident_text::{Cause, IncidentText};
 use crate::state::State;
 use core::ops::RangeInclusive;
@@ -36,7 +36,13 @@ impl Orders<'_> {
         may_follow && self.explain_time(opened, lasted_ms)
     }
 
-    /// The same for an outage. The loss of a server is recorded a moment after it has begun one.
+    /// Whether an incident only records what an operator has ordered, and nobody gains or loses trust by it.
+    pub(super) fn have_made(incident: &Incident) -> bool {
+        let is_news = |line: &Line| line.remark.as_ref().is_none_or(is_news_of_roster);
+        incident.matter == IncidentKind::Roster && !incident.lines.iter().any(is_news)
+    }
+
+    /// Whether an outage is so far only what an order brings with it. The loss of a server is recorded a moment after it has begun one.
     pub(super) fn explain_outage(&self, began_unix_ms: u64, lasted_ms: u64) -> bool {
         let meanwhile =
             began_unix_ms..began_unix_ms.saturating_add(lasted_ms).saturating_add(LOSS_RECORDED_MS_MAX);
@@ -70,7 +76,21 @@ const fn is_order(text: Option<&IncidentText>) -> bool {
             IncidentText::Ordered { .. }
                 | IncidentText::DrillBegun { .. }
                 | IncidentText::DrillBack { .. }
-                | IncidentText::Moved { cause: Cause::Drained { .. }, .. }
+                | IncidentText::Moved { cause: Cause::Drained { .. } | Cause::Returned { .. }, .. }
         )
+    )
+}
+
+/// A server gets another address without an order. The thief of an admin's key would add a key or a server of his own.
+const fn is_news_of_roster(text: &IncidentText) -> bool {
+    matches!(
+        text,
+        IncidentText::AddressChanged { .. }
+            | IncidentText::Admitted { .. }
+            | IncidentText::AdmittedOnProbation { .. }
+            | IncidentText::Invited { .. }
+            | IncidentText::OperatorMade { .. }
+            | IncidentText::OperatorChanged { .. }
+            | IncidentText::OperatorDismissed { .. }
     )
 }

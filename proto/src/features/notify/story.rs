@@ -5,7 +5,7 @@
 //! cause ─10 s─▶ first notification ─▶ what follows is held back ─▶ all is closed, 20 s of calm ─▶ all-clear
 //! ```
 //!
-//! **Invariant.** An outage, its end, and the loss of another server are never held back for the story's end. Each notification has
+//! **Invariant.** An outage, its end, anything urgent, and the loss of another server are never held back for the story's end. Each notification has
 //! all that is pending, so what is held back is late, and not lost.
 
 use super::downtime::Outage;
@@ -22,8 +22,8 @@ pub(super) const GATHER: Span = Span::from_ms(10_000);
 const GATHER_LONGER: Span = Span::from_ms(40_000);
 /// So long nothing must have happened before an all-clear.
 const CALM: Span = Span::from_ms(20_000);
-/// How long the end of one incident waits for that of others.
-const WAIT_MAX: Span = Span::from_ms(300_000);
+/// How long the end of one incident waits for that of others, such as the new copy of a database.
+const WAIT_MAX: Span = Span::from_ms(900_000);
 /// An incident that opens so soon after a cause, or after a server's return, follows from that.
 const FOLLOWS_WITHIN_MS: u64 = 120_000;
 /// A shorter outage is not worth a notification of its own.
@@ -116,7 +116,8 @@ impl Story<'_> {
         }
         let is_loss = pending.incident.lines.iter().any(|line| is_loss(line.remark.as_ref()));
         let mut causes = self.causes_of(pending.incident).peekable();
-        if is_loss || causes.peek().is_none() || (is_open && matches!(kind, IncidentKind::NodeLost(_))) {
+        let cannot_wait = is_open && (kind.is_urgent() || matches!(kind, IncidentKind::NodeLost(_)));
+        if is_loss || causes.peek().is_none() || cannot_wait {
             return waited >= GATHER;
         }
         // The all-clear of its cause will have it.

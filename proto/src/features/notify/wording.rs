@@ -7,6 +7,7 @@ use super::story::{GATHER, Story};
 use super::{PendingNotification, Phase};
 use crate::incident::{Incident, IncidentKind};
 use crate::incident_text::IncidentText;
+use crate::sentences::Lasted;
 use crate::state::State;
 use crate::time::Span;
 use alloc::collections::BTreeSet;
@@ -21,6 +22,8 @@ const LINES_MAX: usize = 8;
 const DETAILED_MAX: usize = 3;
 /// Of the incidents in one notification, the newest are listed.
 const LISTED_MAX: usize = 12;
+/// No title names a shorter time.
+const NOTICEABLE: Span = Span::from_ms(1_000);
 const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone)]
@@ -42,10 +45,10 @@ pub(super) fn of_incidents(state: &State, due: &[PendingNotification<'_>]) -> Me
 }
 
 /// It says when, what visitors have suffered, what stead has done, and whether the operator must act.
-pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
+pub(super) fn of_story(story: &Story<'_>) -> Message {
     let due: Vec<PendingNotification<'_>> = story.entries.iter().map(|entry| entry.pending).collect();
     let down = story.outages.iter().fold(Span::ZERO, |sum, outage| sum.plus(outage.lasted));
-    let (is_down, down_for) = (story.is_down(), lasted(down.as_ms()));
+    let (is_down, down_for) = (story.is_down(), Lasted(down.as_ms()));
     let open: Vec<String> = story.open().map(|incident| story.state.title_of(&incident.matter)).collect();
     let is_sequel = story.was_down || due.iter().any(|one| one.begun);
 
@@ -61,7 +64,7 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     } else {
         headline(story.state, &due)
     };
-    let mut parts = match (is_down, story.was_down, down > Span::ZERO) {
+    let mut parts = match (is_down, story.was_down, down >= NOTICEABLE) {
         (true, ..) => Vec::from(["the site is down".into(), cause]),
         // The notification before has named the cause.
         (false, true, true) => Vec::from([format!("the site is up again after {down_for}")]),
@@ -74,7 +77,7 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     }
     parts.retain(|part| !part.is_empty());
 
-    let outages = story.outages.iter().map(|outage| outage.began_unix_ms(story.now, now_unix_ms));
+    let outages = story.outages.iter().map(|outage| outage.began_unix_ms);
     let began = outages.chain(due.iter().map(|one| one.incident.opened_unix_ms)).min();
     let mut text = began.map(|began| format!("Began: {}\n", date(began))).unwrap_or_default();
     let _ = writeln!(text, "Visitors: {visitors}");
@@ -82,10 +85,18 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     if !deeds.is_empty() {
         let _ = writeln!(text, "stead: {}.", deeds.join("; "));
     }
+    // The takeover by a late copy ends an incident whose beginning was told.
+    let is_news = |one: &&PendingNotification<'_>| {
+        !one.begun || matches!(one.incident.matter, IncidentKind::LateCopy(_))
+    };
     let has_lost = due
         .iter()
-        .any(|one| !one.begun && one.incident.lines.iter().any(|line| is_loss(line.remark.as_ref())));
-    let act = if is_down && !deeds.is_empty() && !has_lost {
+        .filter(is_news)
+        .any(|one| one.incident.lines.iter().any(|line| is_loss(line.remark.as_ref())));
+    let is_late_copy_due = story.open().any(|incident| matches!(incident.matter, IncidentKind::LateCopy(_)));
+    let act = if is_late_copy_due {
+        "decide whether the late copy below may take over. If you do nothing, it does.".into()
+    } else if is_down && !deeds.is_empty() && !has_lost {
         "act if no notification says within two minutes that the site is up. `stead status` says what to do."
             .into()
     } else if is_down {
@@ -103,8 +114,8 @@ pub(super) fn of_story(story: &Story<'_>, now_unix_ms: u64) -> Message {
     let _ = writeln!(text, "You: {act}\n");
     text.push_str(&details(story.state, &due));
 
-    let has_open_outage = due.iter().any(|one| one.phase == Phase::Begun && one.incident.matter.is_outage());
-    let urgent = is_down || has_lost || has_open_outage || (down >= GATHER && !story.was_down);
+    let has_urgent = due.iter().any(|one| one.phase == Phase::Begun && one.incident.matter.is_urgent());
+    let urgent = is_down || has_lost || has_urgent || (down >= GATHER && !story.was_down);
     Message { title: parts.join(": "), text, urgent }
 }
 
@@ -146,7 +157,9 @@ fn headline(state: &State, due: &[PendingNotification<'_>]) -> String {
 fn title(state: &State, incident: &Incident) -> String {
     let (words, opened) = (state.title_of(&incident.matter), incident.opened_unix_ms);
     match incident.closed_unix_ms {
-        Some(closed) if closed > opened => format!("{words}; over after {}", lasted(closed - opened)),
+        Some(closed) if closed.saturating_sub(opened) >= NOTICEABLE.as_ms() => {
+            format!("{words}; over after {}", Lasted(closed - opened))
+        }
         Some(_) | None => words,
     }
 }
@@ -188,16 +201,6 @@ fn details(state: &State, due: &[PendingNotification<'_>]) -> String {
         _ => writeln!(text, "\nRun `stead incidents` for details."),
     };
     text
-}
-
-/// "12 s", "5 min".
-fn lasted(ms: u64) -> String {
-    match ms {
-        ms if ms < 1_000 => format!("{ms} ms"),
-        ms if ms < 120_000 => format!("{} s", ms / 1_000),
-        ms if ms < 7_200_000 => format!("{} min", ms / 60_000),
-        ms => format!("{} h", ms / 3_600_000),
-    }
 }
 
 fn time_of_day(unix_ms: u64) -> String {

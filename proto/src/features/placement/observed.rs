@@ -2,12 +2,14 @@
 
 use super::WAIT_MAX;
 use crate::id::Name;
+use crate::mesh::Now;
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
-/// Each return that fails has stopped the application in vain.
-const RETURNS_MAX: u8 = 2;
+/// Each return that fails has stopped the application in vain. After so many, each further one waits for [`RETURN_PAUSE_MS`].
+const PROMPT_RETURNS: u8 = 2;
+const RETURN_PAUSE_MS: u64 = 6 * 3_600_000;
 /// `docker compose up` ends before the application has started. After a deployment, a move would also bring the old code back.
 const START_AFTER_WORK: Span = Span::from_ms(60_000);
 /// A stop explains a fault unless the site has worked for so long after it. A worker that has been stopped for long explains no crash.
@@ -47,6 +49,7 @@ struct Held {
     started_jobs: BTreeSet<Name>,
     home_well_since: Option<Instant>,
     returns: u8,
+    last_return_unix_ms: u64,
 }
 
 /// How an endpoint fares on its holder.
@@ -177,7 +180,7 @@ impl OwnPlacement {
     /// Returns `true` once for each return that is to begin. None does while somebody is at work here.
     pub(crate) fn is_return_due(
         &mut self,
-        now: Instant,
+        Now { at: now, unix_ms }: Now,
         endpoint: &Name,
         is_well: bool,
         after: Span,
@@ -187,9 +190,14 @@ impl OwnPlacement {
         let held = self.held.entry(endpoint.clone()).or_default();
         held.home_well_since = is_well.then(|| held.home_well_since.unwrap_or(now));
         let after = if self.has_cron_job { after.plus(CRON_JOB_WAIT_MAX) } else { after };
-        let may_begin = held.returns < RETURNS_MAX && self.worked_until <= now && !has_new_stop;
+        let is_paused =
+            held.returns >= PROMPT_RETURNS && unix_ms.abs_diff(held.last_return_unix_ms) < RETURN_PAUSE_MS;
+        let may_begin = self.worked_until <= now && !has_new_stop && !is_paused;
         let is_due = held.home_well_since.take_if(|since| may_begin && now.since(*since) >= after).is_some();
-        held.returns += u8::from(is_due);
+        if is_due {
+            held.returns = held.returns.saturating_add(1);
+            held.last_return_unix_ms = unix_ms;
+        }
         is_due
     }
 }
@@ -252,9 +260,24 @@ mod tests {
     fn a_return_starts_nothing_that_somebody_has_just_stopped() {
         let due = first_second(|own, second, now, www| {
             own.take_stopped(now, (second < 300).then(|| "worker".into()).into_iter().collect());
-            own.is_return_due(now, www, true, PATIENCE)
+            own.is_return_due(Now { at: now, unix_ms: 0 }, www, true, PATIENCE)
         });
         assert_eq!(due, Some(300));
+    }
+
+    #[test]
+    fn returns_that_fail_are_tried_again_after_hours() {
+        let (mut own, www) = (OwnPlacement::default(), "www".parse().unwrap());
+        let is_due = |second: &u64| {
+            let unix_ms = second * 1_000;
+            own.is_return_due(
+                Now { at: Instant::ZERO.after(Span::from_ms(unix_ms)), unix_ms },
+                &www,
+                true,
+                PATIENCE,
+            )
+        };
+        assert_eq!(alloc::vec::Vec::from_iter((0..30_000).filter(is_due)), [5, 11, 21_611]);
     }
 
     #[test]
@@ -262,7 +285,7 @@ mod tests {
         for (ends_at, returns_at) in [(0, 5), (200, 200), (u64::MAX, 3_605)] {
             let due = first_second(|own, second, now, www| {
                 own.has_cron_job = second < ends_at;
-                own.is_return_due(now, www, true, PATIENCE)
+                own.is_return_due(Now { at: now, unix_ms: 0 }, www, true, PATIENCE)
             });
             assert_eq!(due, Some(returns_at));
         }

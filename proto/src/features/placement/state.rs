@@ -3,8 +3,9 @@
 use super::spec::{PATIENCE_MS, Patience};
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, IncidentKind};
-use crate::incident_text::IncidentText;
+use crate::incident_text::{Cause, IncidentText};
 use crate::limits::DAY_MS;
+use crate::rules::Rule;
 use crate::site::Site;
 use crate::state::State;
 use crate::time::Span;
@@ -26,8 +27,6 @@ pub enum Hindrance {
     Ordered,
     #[error("its home has lost it {LOSSES_MAX} times within a day")]
     KeepsFailing,
-    #[error("nothing moves without need during an absence")]
-    Absence,
     #[error("its home is not in service")]
     NotInService,
     #[error("incident {0} is open")]
@@ -59,7 +58,7 @@ impl State {
 
     /// What keeps an endpoint from `home`, apart from the health of that server.
     #[must_use]
-    pub fn hindrance(&self, endpoint: &Name, home: NodeId) -> Option<Hindrance> {
+    pub fn hindrance(&self, endpoint: &Name, home: NodeId, unix_ms: u64) -> Option<Hindrance> {
         let ordered_to = self.moves.get(endpoint).and_then(|moves| moves.ordered_to);
         let hinders = |incident: &&Incident| {
             let is_moving = matches!(&incident.matter, IncidentKind::Drill(name) | IncidentKind::Move(name) if name == endpoint);
@@ -67,10 +66,8 @@ impl State {
         };
         if ordered_to.is_some_and(|node| node != home) {
             Some(Hindrance::Ordered)
-        } else if self.recent_losses(endpoint, home) >= LOSSES_MAX {
+        } else if self.keeps_failing(endpoint, home, unix_ms) {
             Some(Hindrance::KeepsFailing)
-        } else if self.absence.is_some() {
-            Some(Hindrance::Absence)
         } else if !self.candidates().contains(&home) || self.quarantines.contains_key(&home) {
             Some(Hindrance::NotInService)
         } else if self.is_syncing() {
@@ -102,17 +99,35 @@ impl State {
         }
     }
 
-    /// How often another server has taken over from `node`, within a day of the last time.
-    fn recent_losses(&self, endpoint: &Name, node: NodeId) -> usize {
+    /// Whether `node` has last lost the endpoint because the application failed there.
+    pub(crate) fn has_application_failed_on(&self, endpoint: &Name, node: NodeId) -> bool {
+        self.losses(endpoint, node).last().is_some_and(|(_, cause)| cause.is_of_application())
+    }
+
+    /// Losses count for a day. But if only a move can show whether the application works there again, each try is an outage.
+    fn keeps_failing(&self, endpoint: &Name, node: NodeId, unix_ms: u64) -> bool {
+        let losses = self.losses(endpoint, node);
+        let cannot_be_checked = self.has_application_failed_on(endpoint, node) && !self.site.rehearses();
+        let end_unix_ms = match losses.last() {
+            Some((last_unix_ms, _)) if cannot_be_checked || !Rule::HomeAgain.holds() => *last_unix_ms,
+            Some(_) | None => unix_ms,
+        };
+        losses.iter().filter(|(at, _)| end_unix_ms.abs_diff(*at) < DAY_MS).count() >= LOSSES_MAX
+    }
+
+    /// When another server has taken over from `node`, and why. The oldest first.
+    fn losses(&self, endpoint: &Name, node: NodeId) -> Vec<(u64, &Cause)> {
         let (kind, name) = (IncidentKind::Move(endpoint.clone()), self.name_of(node));
-        let lines = self
-            .incidents
-            .iter()
-            .filter(|incident| incident.matter == kind)
-            .flat_map(|incident| &incident.lines);
-        let losses = lines.filter(|line| matches!(&line.remark, Some(IncidentText::Moved { from, to, .. }) if *from == name && *to != name));
-        let times = Vec::from_iter(losses.map(|line| line.unix_ms));
-        let last = times.last().copied().unwrap_or_default();
-        times.iter().filter(|at| last.abs_diff(**at) < DAY_MS).count()
+        let moves = self.incidents.iter().filter(|incident| incident.matter == kind);
+        let mut losses = Vec::new();
+        for line in moves.flat_map(|incident| &incident.lines) {
+            if let Some(IncidentText::Moved { from, to, cause }) = &line.remark
+                && *from == name
+                && *to != name
+            {
+                losses.push((line.unix_ms, cause));
+            }
+        }
+        losses
     }
 }

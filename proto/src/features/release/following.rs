@@ -162,7 +162,7 @@ impl State {
             Some(Hindrance::Standby)
         } else if self.has_older_release(node) || self.release_had_by(node).is_none() {
             Some(Hindrance::Older)
-        } else if self.absence.is_some() {
+        } else if self.is_absence_declared() {
             Some(Hindrance::Absence)
         } else {
             (self.follows_on_day_of(unix_ms) >= FOLLOWS_PER_DAY_MAX).then_some(Hindrance::TooOften)

@@ -29,6 +29,13 @@ impl OwnRelease {
         self.seen.own = own;
     }
 
+    /// Whether this tells of a rehearsal that has just passed.
+    pub(crate) fn is_new_pass(&self, rehearsal: Option<&RehearsalSeen>) -> bool {
+        let last = rehearsal.and_then(|seen| seen.last.as_ref());
+        let before = self.seen.rehearsal.as_ref().and_then(|seen| seen.last.as_ref());
+        last.is_some_and(|last| last.failure.is_none()) && last != before
+    }
+
     pub(crate) fn take_rehearsal(&mut self, rehearsal: Option<RehearsalSeen>) {
         self.seen.rehearsal = rehearsal;
     }

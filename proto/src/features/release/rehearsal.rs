@@ -3,6 +3,7 @@
 //! **Invariant.** A result counts only for the release with which it was made, and for a week.
 
 use super::{JobFault, RehearsalSeen, Rehearsed};
+use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::id::{Digest, NodeId};
 use crate::limits::DAY_MS;
@@ -12,6 +13,8 @@ use crate::state::State;
 use alloc::{format, string::String, vec::Vec};
 use core::fmt;
 
+/// The first mesh version in which a failure of the application asks for a rehearsal.
+const AFTER_FAILURE_SINCE: MeshVersion = MeshVersion(23);
 /// That a report names. The others show once these are mended.
 const JOB_FAULTS_MAX: usize = 8;
 const EVERY_MS: u64 = 6 * DAY_MS;
@@ -149,6 +152,20 @@ impl State {
             }
             (None, None) => Verdict::Passed(last.unix_ms),
         }
+    }
+
+    /// The application has failed on a server. A rehearsal there shows when it would work again.
+    pub(crate) fn rehearse_after_failure(&mut self, index: u64) {
+        if self.version >= AFTER_FAILURE_SINCE && self.site.rehearses() {
+            self.releases.rehearse = index;
+        }
+    }
+
+    /// Whether the author of `report` has passed the last rehearsal that was asked for.
+    pub(crate) fn has_passed_rehearsal(&self, report: &Report, holder: Option<&Report>) -> bool {
+        let seen = report.release().and_then(|seen| seen.rehearsal.as_ref());
+        seen.is_some_and(|seen| !seen.is_requested(self))
+            && matches!(self.rehearsal_verdict(report, holder), Verdict::Passed(_))
     }
 
     pub(crate) fn request_rehearsal(&mut self, index: u64) -> Result<Outcome, Refusal> {

@@ -19,11 +19,13 @@ use crate::id::{Name, NodeId};
 use crate::incident_text::IncidentText;
 use crate::inventory::serves;
 use crate::isolation::Probe;
+use crate::limits::PATIENCE;
 use crate::mesh::Mesh;
 use crate::outside::{ExternalCheck, Front, Question};
 use crate::plan::Epoch;
-use crate::report::LeaseSeen;
+use crate::report::Report;
 use crate::routing::{Progress, RoutingSeen};
+use crate::rules::Rule;
 use crate::service::{Check, Service};
 use crate::site::{Driver, EndpointSpec, Site, TLS_PORTS};
 use crate::text::bounded_text;
@@ -149,7 +151,7 @@ impl Mesh {
         let due: Vec<_> = due.collect();
         let mut checks = Vec::new();
         for (endpoint, at, question, is_wrong) in due {
-            let Some(holder) = self.holder_by_report(&endpoint) else { continue };
+            let Some(holder) = self.holder_by_report(now, &endpoint) else { continue };
             let Some(at) = self.public_address(&endpoint, holder.0, at) else { continue };
             if is_wrong {
                 let others = self.other_servers(now, &endpoint, holder.0);
@@ -220,7 +222,7 @@ impl Mesh {
         holder: (NodeId, Epoch),
         shown: &Front,
     ) -> bool {
-        let calls_it_healthy = self.serves_healthily(&place.0, holder);
+        let calls_it_healthy = self.serves_healthily(now, &place.0, holder);
         let hears = self.hears(now, holder.0);
         let is_being_routed = self.is_being_routed(&place.0, holder.0);
         let Some(seen) = self.external_checks.public_ports.0.get_mut(&place) else { return false };
@@ -264,7 +266,7 @@ impl Mesh {
             let lasts = seen.since.is_some_and(|since| now.since(since) >= NO_RESTART_AFTER);
             (lasts || seen.wrong == Probe::Content)
                 && seen.counts(now)
-                && by.is_some_and(|by| self.serves_healthily(name, by))
+                && by.is_some_and(|by| self.serves_healthily(now, name, by))
         };
         let wrong: BTreeSet<Probe> = self
             .external_checks
@@ -289,19 +291,22 @@ impl Mesh {
     }
 
     /// The peer that reports holding `endpoint`.
-    fn holder_by_report(&self, endpoint: &Name) -> Option<(NodeId, Epoch)> {
-        self.peers().find_map(|peer| {
-            let lease = self.peer_table.last_report(peer)?.lease(endpoint)?;
-            Some((peer, lease.holding?))
-        })
+    fn holder_by_report(&self, now: Instant, endpoint: &Name) -> Option<(NodeId, Epoch)> {
+        self.peers().find_map(|peer| Some((peer, self.claim_of(now, peer)?.lease(endpoint)?.holding?)))
     }
 
     /// Whether a node reports that it holds `endpoint` under this epoch, with healthy services.
-    fn serves_healthily(&self, endpoint: &Name, (node, epoch): (NodeId, Epoch)) -> bool {
+    fn serves_healthily(&self, now: Instant, endpoint: &Name, (node, epoch): (NodeId, Epoch)) -> bool {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return false };
-        self.peer_table.rows().get(&node).is_some_and(|row| {
-            let holds = |lease: &LeaseSeen| lease.endpoint == *endpoint && lease.holding == Some(epoch);
-            serves(&row.report, spec) && row.report.leases.iter().any(holds)
+        self.claim_of(now, node).is_some_and(|report| {
+            serves(report, spec) && report.lease(endpoint).is_some_and(|lease| lease.holding == Some(epoch))
         })
+    }
+
+    /// The last report of a node that is still heard. A server that boots answers with errors, and its last report is from before that.
+    /// One that holds a lease is heard, even if it withholds its reports.
+    fn claim_of(&self, now: Instant, node: NodeId) -> Option<&Report> {
+        let is_heard = self.joining.heard_joined(node).is_some_and(|at| now.since(at) < PATIENCE);
+        self.peer_table.last_report(node).filter(|_| is_heard || !Rule::FreshHolder.holds())
     }
 }

@@ -55,6 +55,8 @@ impl Duty {
             Command::Lapse { .. } => ("the end of a ticket", None, None, false),
             Command::Raise(_) => ("a new mesh version", None, None, false),
             Command::Baseline(_) => ("an update of a baseline", None, None, false),
+            Command::LateCopy { database, .. } => ("a step for a late copy", None, Some(database), false),
+            Command::BeginSilence { .. } => ("the beginning of an absence", None, None, false),
             Command::EndAbsence { .. } => ("the end of an absence", None, None, false),
             Command::Rollout { name, .. } => ("a step of a rollout", None, Some(name), false),
             Command::Sync { .. } | Command::Follow { .. } => ("a step of a sync", None, None, false),

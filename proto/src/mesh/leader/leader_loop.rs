@@ -46,8 +46,9 @@ impl LeaderLoop {
     /// A proposal can end before its entry has reached the core. Repeating it would be refused, and that would
     /// delay the next change while writers wait.
     fn skip_repeated_changes(&mut self, now: Instant, applied: u64, commands: &mut Vec<Command>) {
-        let is_change =
-            |command: &Command| matches!(command, Command::Database { .. } | Command::Baseline(_));
+        let is_change = |command: &Command| {
+            matches!(command, Command::Database { .. } | Command::LateCopy { .. } | Command::Baseline(_))
+        };
         if self.change_proposed.is_some_and(|(index, at)| index == applied && now.since(at) < RETRY_AFTER) {
             commands.retain(|command| !is_change(command));
         } else if commands.iter().any(is_change) {

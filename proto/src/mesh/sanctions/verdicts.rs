@@ -13,7 +13,11 @@ use crate::lease::Readiness;
 use crate::marks::Mark;
 use crate::roster::Member;
 use crate::time::Instant;
-use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 impl Mesh {
     /// Enforces each new isolation, whether it comes from a certificate or from the log.
@@ -143,19 +147,29 @@ impl Mesh {
         self.sanctions.demoted.contains(&node) && self.another_is_ready(now, endpoint, node)
     }
 
-    /// Whether another node in the plan is ready and not demoted. Nodes may disagree about demotions: if two
+    /// Whether another node in the plan is ready, could start the site, and is not demoted. Nodes may disagree about demotions: if two
     /// yield to each other, the one with the lower ID serves.
     pub(in crate::mesh) fn another_is_ready(&self, now: Instant, endpoint: &Name, than: NodeId) -> bool {
         let Some((spec, Some(plan))) = self.state.endpoint(endpoint) else { return false };
         let may = |node: &NodeId| *node != than && !self.sanctions.demoted.contains(node);
-        plan.seats.iter().map(|successor| successor.node).filter(may).any(|node| match node == self.me {
-            true => self.readiness(endpoint) == Readiness::Ready,
-            false => self.peer_table.fresh_report(now, node).is_some_and(|report| {
-                let yields = report.lease(endpoint).is_some_and(|lease| lease.yields);
-                serves(report, spec)
-                    && self.state.database_lacking_on(endpoint, node).is_none()
-                    && !(than < node && yields)
-            }),
+        // By the reports alone, so that all nodes come to the same result.
+        let could_start = |node: &NodeId| {
+            let none = BTreeMap::new();
+            let of_holder = self.peer_table.last_report(than).map_or(&none, |report| &report.files);
+            let has_data =
+                self.peer_table.last_report(*node).is_none_or(|report| self.has_good_data(report, of_holder));
+            has_data && self.state.incidents.open(&IncidentKind::Rehearsal(*node)).is_none()
+        };
+        plan.seats.iter().map(|successor| successor.node).filter(may).filter(could_start).any(|node| {
+            match node == self.me {
+                true => self.readiness(endpoint) == Readiness::Ready,
+                false => self.peer_table.fresh_report(now, node).is_some_and(|report| {
+                    let yields = report.lease(endpoint).is_some_and(|lease| lease.yields);
+                    serves(report, spec)
+                        && self.state.database_lacking_on(endpoint, node).is_none()
+                        && !(than < node && yields)
+                }),
+            }
         })
     }
 }

@@ -7,6 +7,7 @@
 //! takes over from the successor like any other node.
 
 use super::shutdown::Shutdown;
+use super::since::Since;
 use crate::features::files::handover::{
     CALL_OFF_SINCE, Handover, ORDERED_SEND_MAX, Obstacle, SEND_MAX, SINCE, STORE_SAVES_WITHIN,
 };
@@ -26,6 +27,8 @@ use alloc::{boxed::Box, vec::Vec};
 
 /// Jobs are killed before this. If that cannot be seen, as without Docker's daemon, the changes are sent anyhow.
 const JOBS_STOP_WITHIN: Span = Span::from_ms(8_000);
+/// A successor that is ready asks for the lease at once. Until the move is over, the log names it for the database and the files.
+const SUCCESSOR_ASKS_WITHIN: Span = Span::from_ms(60_000);
 
 #[derive(Debug, Default)]
 pub(crate) struct Handovers {
@@ -37,6 +40,8 @@ pub(crate) struct Handovers {
     /// The last [`Task::SendLastChanges`] and [`Task::Write`].
     ordered: BTreeMap<Name, Handover>,
     held: BTreeSet<Name>,
+    /// The ordered moves for which no handover has begun: each endpoint, with the log index of the order and the successor.
+    unanswered: Since<(Name, u64, NodeId)>,
 }
 
 #[derive(Clone, Debug)]
@@ -205,6 +210,27 @@ impl Mesh {
         if sending != self.handovers.ordered {
             self.handovers.ordered.clone_from(&sending);
             out.push(Effect::Task(Task::SendLastChanges(sending)));
+        }
+    }
+
+    /// Calls off each ordered move whose successor has not asked for the endpoint in time.
+    pub(crate) fn call_off_unanswered_moves(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let ordered = |name: &Name| {
+            let to = self.state.plans.get(name)?.seats.first()?.node;
+            let order = self.move_order(name, to).filter(|_| to != self.me && !self.handovers.has(name))?;
+            Some((name.clone(), order, to))
+        };
+        let ordered = Vec::from_iter(self.serving().keys().filter_map(ordered));
+        self.handovers.unanswered.update(ordered, now);
+        let overdue = Vec::from_iter(self.handovers.unanswered.lasting(now, SUCCESSOR_ASKS_WITHIN).cloned());
+        for (name, order, to) in overdue {
+            let failure = match self.state.database_lacking_on(&name, to) {
+                Some(database) => (database, Obstacle::NotSynchronous),
+                None => (name.clone(), Obstacle::NotReady),
+            };
+            if self.readiness(&name) != Readiness::Never {
+                self.call_off(now, &name, (order, to), &failure, out);
+            }
         }
     }
 

@@ -1,11 +1,12 @@
 //! Lets the holder wait for a fault to end, and bring the endpoint home. See [`crate::features::placement`].
 
+use crate::features::files;
 use crate::features::jobs::spec::JobTarget;
 use crate::features::placement::observed::Condition;
 use crate::features::release::Comparison;
 use crate::id::{Name, NodeId};
 use crate::lease::Readiness;
-use crate::mesh::{Effect, Mesh, Task};
+use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::report::ServiceSeen;
 use crate::site::EndpointSpec;
 use crate::text::bounded_text;
@@ -86,16 +87,17 @@ impl Mesh {
         spec.services.iter().any(|name| self.features.placement.is_answering(name))
     }
 
-    pub(crate) fn return_home(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(crate) fn return_home(&mut self, now: Instant, unix_ms: u64, out: &mut Vec<Effect>) {
         let state = self.state.clone();
         for (name, spec) in &state.site.endpoints {
             let Some((home, node)) = state.site.home_of(name).zip(state.home_of(name)) else { continue };
             if node == self.me || !self.serving().contains_key(name) {
                 continue;
             }
-            let is_well = self.could_return(now, name, spec, node);
-            if self.features.placement.is_return_due(now, name, is_well, Span::from_ms(home.after_ms.into()))
-            {
+            let is_well =
+                self.could_return(now, name, spec, node) && state.hindrance(name, node, unix_ms).is_none();
+            let after = Span::from_ms(home.after_ms.into());
+            if self.features.placement.is_return_due(Now { at: now, unix_ms }, name, is_well, after) {
                 self.begin_return(now, name, node, out);
             }
         }
@@ -118,6 +120,7 @@ impl Mesh {
     fn could_return(&self, now: Instant, name: &Name, spec: &EndpointSpec, home: NodeId) -> bool {
         let is_equal = self.peer_table.fresh_report(now, home).is_some_and(|report| {
             !report.has_bad_pages(name)
+                && files::observed::follows(&self.state.site, &report.files, self.me)
                 && (self.state.site.release.is_none()
                     || report
                         .release()
@@ -125,9 +128,20 @@ impl Mesh {
                         .is_some_and(Comparison::is_same))
         });
         is_equal
+            && self.has_shown_that_it_works(now, name, home)
             && self.readiness(name) == Readiness::Ready
             && self.is_fit(now, name, spec, home)
             && self.is_in_service(home)
-            && self.state.hindrance(name, home).is_none()
+    }
+
+    /// A standby on which the application has failed looks well, because nothing runs there. Only a rehearsal shows that it is.
+    fn has_shown_that_it_works(&self, now: Instant, name: &Name, home: NodeId) -> bool {
+        if !self.state.rehearses(home) || !self.state.has_application_failed_on(name, home) {
+            return true;
+        }
+        let own = self.peer_table.last_report(self.me);
+        self.peer_table
+            .fresh_report(now, home)
+            .is_some_and(|report| self.state.has_passed_rehearsal(report, own))
     }
 }

@@ -122,6 +122,7 @@ impl DatabaseLab {
 
     fn apply_with(&mut self, alone: Alone, patience_ms: u32, endpoint: Option<Name>) -> anyhow::Result<()> {
         let spec = DatabaseSpec {
+            waits_for_primary: false,
             on: vec!["a".parse()?, "b".parse()?],
             installation: self.installation.clone(),
             port: 6_432,

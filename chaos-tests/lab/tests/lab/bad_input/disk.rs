@@ -77,16 +77,24 @@ fn with_every_disk_full_the_site_is_served_and_writes_are_refused_until_space_is
     let pids: Vec<u32> = (0..3).map(|i| scene.stage.agent(i).unwrap().pid()).collect();
     let site = SocketAddr::new(scene.stage.address, 80);
     let visitor = Visitor::start(&scene.stage.lab, Route::to(site)).unwrap();
-    (0..3).for_each(|i| fill(&mut scene, i));
-    (0..3).for_each(|i| until_disk_is(&mut scene, i, true));
+    // The holder comes last, because it would hand over to a server with room.
+    let holder = scene.stage.holder().unwrap();
+    let mut servers = [0, 1, 2];
+    servers.sort_by_key(|i| *i == holder);
+    for i in servers {
+        fill(&mut scene, i);
+        until_disk_is(&mut scene, i, true);
+    }
     for i in 0..3 {
         let answer = scene.stage.operator_handle().order_once(i, drain(&scene, true)).unwrap();
         let Answer::Unavailable { why, unknown: false } = answer else { panic!("{answer:?}") };
         assert_says(&why, &["the disk is full", "free some space"]);
     }
     assert!(scene.stage.holder().is_some());
-    (0..3).for_each(|i| free(&mut scene, i));
-    (0..3).for_each(|i| until_disk_is(&mut scene, i, false));
+    for i in servers.into_iter().rev() {
+        free(&mut scene, i);
+        until_disk_is(&mut scene, i, false);
+    }
     until_ordered(&mut scene);
     let after: Vec<u32> = (0..3).map(|i| scene.stage.agent(i).unwrap().pid()).collect();
     assert_eq!(pids, after, "nobody was restarted");

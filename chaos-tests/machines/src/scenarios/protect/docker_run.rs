@@ -62,8 +62,7 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     )?;
 
     world.machine("web1")?.boot()?;
-    // The mirror of the database has lost its last seconds, and web1 sets those aside.
-    laptop.wait_for("ssh web1 rm -rf /var/lib/stead/files/feeds-db/lost; stead status")?;
+    laptop.wait_for("stead status")?;
     laptop.enter("stead unprotect --keep web2 --yes")?;
     world.machine("web2")?.reboot()?;
     ensure!(visitor.wait_until_served()? == "web2");

@@ -64,8 +64,7 @@ pub(crate) fn play(world: &mut World, guide: &Guide) -> anyhow::Result<()> {
     user("write moved")?;
 
     world.machine("web1")?.boot()?;
-    // An application may write with each request, and web1 sets the last of that aside.
-    laptop.wait_for("ssh web1 'rm -rf /var/lib/stead/files/*/lost'; stead status")?;
+    laptop.wait_for("stead status")?;
     laptop.enter("stead unprotect --keep web1 --yes")?;
     world.machine("web2")?.lose_power()?;
     world.machine("web1")?.reboot()?;

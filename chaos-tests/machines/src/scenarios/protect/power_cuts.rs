@@ -50,9 +50,6 @@ sqlite = "/srv/counters/orders.db"
 const MAKE_DIRECTORIES: &str = "install -d -o www-data -g www-data /srv/shared /srv/counters";
 const MAKE_DATABASE: &str = "cd /srv/counters
     runuser -u www-data -- sqlite3 new.db 'pragma journal_mode = wal; create table orders (text)'; mv new.db orders.db";
-/// The operator has looked at what a returned server has set aside.
-const DELETE_SET_ASIDE: &str =
-    "rm -rf /var/lib/stead/files/*/lost /srv/counters/*.lost-* /var/lib/redis/*.lost-*";
 
 pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, &cases::ALL_STORES)?;
@@ -71,9 +68,6 @@ pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     for cut in 1..=CUTS {
         until("all copies follow closely", SETTLES_WITHIN_SECONDS, || {
             std::thread::sleep(LOOK_EVERY);
-            for server in ["web1", "web2"] {
-                world.machine(server)?.shell()?.run(DELETE_SET_ASIDE)?;
-            }
             let status = scene.status()?;
             for store in &STORES {
                 ensure!(store.said_in(&status)? <= SAID_MAX, "{} is far behind", store.name);

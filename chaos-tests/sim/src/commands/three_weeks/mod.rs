@@ -3,6 +3,7 @@
 mod protected;
 
 use crate::mesh::step_log::StepLog;
+use crate::three_weeks::protected::FLAWS;
 use crate::three_weeks::{HOUR_MS, MINUTE_MS, Outcome, Pace, Record, Summary, play};
 use anyhow::ensure;
 use clap::Args;
@@ -33,6 +34,9 @@ pub struct Arguments {
     /// Run the site that `stead protect` makes, with at least 20 faults, and check that it needs no command. It skips quiet hours.
     #[arg(long, group = "skips")]
     protected: bool,
+    /// Switch one rule off, to see that the protected site's runs notice.
+    #[arg(long, requires = "protected", value_parser = FLAWS.map(|(name, _)| name))]
+    flaw: Option<String>,
     /// Keep finished whole runs in this file, and do not repeat those that it has.
     #[arg(long, value_name = "FILE", conflicts_with = "skips")]
     record: Option<PathBuf>,

@@ -1,13 +1,16 @@
 //! Runs the protected site, and prints the minutes of downtime for each seed and what has broken the promise.
 
 use super::{Arguments, on_all_cpus};
-use crate::three_weeks::protected::{Episode, Outcome, Summary, play};
+use crate::three_weeks::protected::{Episode, FLAWS, Outcome, Summary, play};
 use anyhow::{Context as _, ensure};
 use std::cmp::Reverse;
 use std::io::{self, Write, stdout};
 use std::time::Duration;
 
 pub(super) fn main(arguments: &Arguments, seeds: &[u64]) -> anyhow::Result<()> {
+    for (_, rule) in FLAWS.into_iter().filter(|(name, _)| arguments.flaw.as_deref() == Some(name)) {
+        rule.switch_off();
+    }
     let print_line = |outcome: &Outcome| {
         if !arguments.json {
             writeln!(stdout(), "{}", line_of(outcome))?;
@@ -60,9 +63,11 @@ fn print_episodes(outcome: &Outcome) -> io::Result<()> {
 fn print_summary(summary: &Summary) -> io::Result<()> {
     let Summary { runs, faults, messages, lossy_takeovers, runs_with_broken_promise, violations, .. } =
         summary;
+    let Summary { single_faults, noisy_faults, .. } = summary;
     writeln!(
         stdout(),
-        "\n{runs} seeds with {faults} faults: down for {:.1} min at the median, and {:.1} min at worst; {messages} notifications; \
+        "\n{runs} seeds with {faults} faults: down for {:.1} min at the median, and {:.1} min at worst; {messages} notifications, \
+         and too many for {noisy_faults} of {single_faults} single faults; \
          {lossy_takeovers} takeovers have lost commits; {runs_with_broken_promise} seeds break the promise, and {violations} a rule of safety",
         minutes(summary.median_down),
         minutes(summary.worst_down)

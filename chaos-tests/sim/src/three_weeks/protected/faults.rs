@@ -13,6 +13,8 @@ const BOOT_MS: [u64; 2] = [5_000, 50_000];
 const RESTART_MS: [u64; 2] = [400, 5_000];
 /// What the services get before an orderly reboot.
 const SHUTDOWN_MS: u64 = 6_000;
+/// That of the faults during another one which cut the power of the holder. By chance alone, too few would.
+const WORST_MOMENT_PPM: u64 = 250_000;
 const SLOW: LinkQuality = LinkQuality { delay_ms: 80, jitter_ms: 80, loss_ppm: 20_000, twice_ppm: 1_000 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,22 +58,25 @@ impl Fault {
     }
 
     fn cut_links(self) -> Vec<(NodeId, NodeId)> {
-        match self {
-            Self::CutOff(node) => NODES
-                .into_iter()
-                .flat_map(|other| [(node, other), (other, node)])
-                .filter(|(from, to)| from != to)
-                .collect(),
-            Self::Apart(one, other) => vec![(one, other), (other, one)],
-            Self::OneSided(from, to) => vec![(from, to)],
-            _ => Vec::new(),
-        }
+        let is_cut = |(from, to): &(NodeId, NodeId)| {
+            let either_way =
+                [Self::CutOff(*from), Self::CutOff(*to), Self::Apart(*from, *to), Self::Apart(*to, *from)];
+            from != to && (either_way.contains(&self) || self == Self::OneSided(*from, *to))
+        };
+        NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to))).filter(is_cut).collect()
     }
 }
 
 impl Story {
     /// One that does not go on already.
     pub(super) fn draw_fault(&mut self) -> Fault {
+        let loss_of_holder =
+            self.run.holder().map(Fault::PowerCut).filter(|fault| !self.faults.contains(fault));
+        if let Some(fault) = loss_of_holder.filter(|_| !self.faults.is_empty())
+            && self.rng.chance(WORST_MOMENT_PPM)
+        {
+            return fault;
+        }
         loop {
             let mut nodes = NODES;
             self.rng.shuffle(&mut nodes);
@@ -142,7 +147,17 @@ impl Story {
                 self.faults.push(fault);
                 self.run.world.compromise(node, Attack::Flood);
             }
-            _ => {
+            Fault::Stall(_)
+            | Fault::CutOff(_)
+            | Fault::Apart(..)
+            | Fault::OneSided(..)
+            | Fault::SlowLinks
+            | Fault::DatabaseLinkCongested
+            | Fault::MirrorLinkCongested
+            | Fault::DataDiskFull(_)
+            | Fault::DiskFull(_)
+            | Fault::DeadApplication(_)
+            | Fault::ExpiredToken => {
                 self.faults.push(fault);
                 self.switch(fault);
             }

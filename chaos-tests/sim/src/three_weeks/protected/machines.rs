@@ -1,31 +1,16 @@
 //! Steps the models that only the protected site has, and boots machines and agents.
 
 use super::backup::Backup;
-use super::guard::Guard;
-use super::mirror::Mirror;
-use super::site::{SERVERS, STANDBY, WITNESS};
+use super::site::{HOME, SERVERS, STANDBY, WITNESS};
 use crate::models::dns::Router;
-use crate::models::view::{Told, View};
+use crate::models::view::View;
+use crate::three_weeks::cold::ColdApplication;
 use crate::three_weeks::run::Run;
 use crate::three_weeks::server::Services;
 use crate::three_weeks::writes::{is_full, view};
 use std::collections::BTreeMap;
-use stead_proto::features::release::{Comparison, RehearsalSeen};
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, Observation};
-
-/// An application that runs only on the holder, with its uploads and its release.
-#[derive(Debug)]
-pub(in crate::three_weeks) struct ColdApplication {
-    pub(in crate::three_weeks) guard: Guard,
-    mirror: Mirror,
-    is_full: Told<bool>,
-    reference: Told<Option<NodeId>>,
-    /// How many scans of the release it has answered.
-    scans: u64,
-    rehearsal: RehearsalSeen,
-    told_rehearsal: Told<RehearsalSeen>,
-}
 
 #[derive(Debug)]
 pub(super) struct Machines {
@@ -37,49 +22,6 @@ pub(super) struct Machines {
     pub(super) is_mirror_congested: bool,
     /// When each agent that is on its way starts.
     pub(super) starts_ms: BTreeMap<NodeId, u64>,
-}
-
-impl ColdApplication {
-    pub(in crate::three_weeks) fn lose_power(&mut self) {
-        self.guard = Guard::new(self.guard.is_dead);
-        self.mirror.is_allowed = false;
-    }
-
-    pub(in crate::three_weeks) fn restart_agent(&mut self) {
-        self.guard.restart_agent();
-        self.mirror.restart_agent();
-        self.is_full = Told::nothing();
-        self.reference = Told::nothing();
-        self.scans = 0;
-        self.told_rehearsal = Told::nothing();
-    }
-
-    /// Nobody deploys, so the releases stay the same.
-    fn report_release(&mut self, view: &View<'_>, events: &mut Vec<Event>) {
-        if let Some(Some(other)) = self.reference.news(view.state.release_reference()) {
-            events.push(
-                Observation::Release(Some(Comparison { other, ..Comparison::default() }.into())).into(),
-            );
-        }
-        if std::mem::replace(&mut self.scans, view.decided.scans) != view.decided.scans {
-            events.push(Observation::Deployed(false).into());
-        }
-    }
-
-    /// A rehearsal takes no time. It needs a holder whose pages work, and a current copy of the data.
-    fn rehearse(&mut self, view: &View<'_>, is_served: bool, events: &mut Vec<Event>) {
-        let (state, fingerprint) = (view.state, Comparison::default().fingerprint);
-        let has_data = view.record().is_some_and(|record| record.synced.contains(&view.me));
-        let can_rehearse = state.rehearses(view.me) && is_served && has_data;
-        if can_rehearse && self.rehearsal.is_due(state, fingerprint, view.now.unix_ms) {
-            let result = if self.guard.is_dead { Err("status 502".into()) } else { Ok(Vec::new()) };
-            self.rehearsal.record(fingerprint, view.now.unix_ms, result);
-            self.rehearsal.answered = state.releases.rehearse;
-        }
-        if let Some(seen) = self.told_rehearsal.news(self.rehearsal.clone()) {
-            events.push(Observation::Rehearsal(Some(seen.into())).into());
-        }
-    }
 }
 
 impl Run {
@@ -94,15 +36,7 @@ impl Run {
 impl Machines {
     pub(super) fn install(run: &mut Run) -> Self {
         for (node, server) in &mut run.servers {
-            server.services = Services::Cold(Box::new(ColdApplication {
-                guard: Guard::new(false),
-                mirror: Mirror::new(*node),
-                is_full: Told::nothing(),
-                reference: Told::nothing(),
-                scans: 0,
-                rehearsal: RehearsalSeen::default(),
-                told_rehearsal: Told::nothing(),
-            }));
+            server.services = Services::Cold(Box::new(ColdApplication::new(*node, *node == HOME)));
         }
         Self {
             backups: [STANDBY, WITNESS].map(|node| (node, Backup::new(run.now_ms()))).into(),

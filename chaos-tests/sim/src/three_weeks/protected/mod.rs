@@ -10,15 +10,12 @@
 
 mod backup;
 mod faults;
-mod guard;
 mod machines;
-mod mirror;
 mod outcome;
 mod promise;
 mod site;
 mod watch;
 
-pub(super) use machines::ColdApplication;
 pub use outcome::{Broken, Episode, Outcome, Summary};
 
 use super::run::{MS, Run};
@@ -32,7 +29,21 @@ use machines::Machines;
 use site::{NODES, SERVERS};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::order::Act;
+use stead_proto::rules::Rule;
 use watch::Watch;
+
+/// Planted bugs by name: rules whose absence the runs must detect.
+pub const FLAWS: [(&str, Rule); 9] = [
+    ("no-late-copy", Rule::LateCopy),
+    ("no-growing-wait", Rule::LateCopyWaits),
+    ("no-full-disk", Rule::FullDisk),
+    ("no-silence", Rule::Silence),
+    ("no-hour-for-witness", Rule::WitnessReturns),
+    ("no-suspicion", Rule::Suspicion),
+    ("no-fresh-holder", Rule::FreshHolder),
+    ("no-notice", Rule::Notice),
+    ("no-home-again", Rule::HomeAgain),
+];
 
 /// Each run has at least so many.
 const FAULTS_MIN: usize = 20;
@@ -155,6 +166,12 @@ impl Story {
         let until_ms = frozen_ms + if episode.is_promised { lasts_ms } else { hopeless_ms };
         self.pass(until_ms.saturating_sub(self.run.now_ms()));
 
+        if episode.is_promised
+            && let Err(what) = self.await_absence()
+        {
+            episode.broken.push((Broken::Absence, what));
+        }
+
         self.note(&mut episode, began_ms, "all end".into());
         for fault in self.faults.clone().into_iter().filter(|fault| fault.can_end()) {
             self.end(fault);
@@ -217,7 +234,8 @@ impl Story {
 
     fn skip(&mut self, end_ms: u64) {
         let now_ms = self.run.now_ms();
-        let deadlines = self.machines.deadlines_ms().filter(|at_ms| *at_ms > now_ms);
+        let due_ms = self.run.world.state.primary_loss(&self.run.name).and_then(|loss| loss.due_unix_ms);
+        let deadlines = self.machines.deadlines_ms().chain(due_ms).filter(|at_ms| *at_ms > now_ms);
         let skipped_ms = self.run.skip(deadlines.fold(end_ms, u64::min));
         self.run.count(skipped_ms);
     }

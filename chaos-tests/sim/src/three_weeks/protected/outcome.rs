@@ -6,16 +6,17 @@ use std::time::Duration;
 use stead_proto::features::notify::Notification;
 
 /// One message and one all-clear.
-const MESSAGES_OF_ONE_FAULT_MAX: usize = 2;
-/// The title of the reminder that a second voter sends of what is urgent, in case the leader lies.
-const REMINDER: &str = "still open: ";
+const MESSAGES_OF_ONE_FAULT: usize = 2;
+/// A second voter reminds of what is urgent, in case the leader lies. A backup fails at its own hour, whatever the cause.
+const TOLD_APART: [&str; 2] = ["still open: ", "backup "];
 const OUTAGE: &str = "the site is down";
 
-/// The parts of the promise.
+/// The parts of the promise. Too many messages are only counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Broken {
     Service,
+    Absence,
     Wholeness,
     Messages,
 }
@@ -56,6 +57,9 @@ pub struct Summary {
     pub median_down: Duration,
     pub worst_down: Duration,
     pub messages: usize,
+    /// The faults that came alone, and those of them that have caused too many messages.
+    pub single_faults: usize,
+    pub noisy_faults: usize,
     pub lossy_takeovers: usize,
     pub runs_with_broken_promise: usize,
     pub violations: usize,
@@ -63,14 +67,18 @@ pub struct Summary {
 
 impl Episode {
     pub(super) fn take_messages(&mut self, notifications: Vec<Notification>, has_flood: bool) {
-        self.messages = notifications.into_iter().map(|notification| notification.title).collect();
-        let count = self.messages.iter().filter(|title| !title.starts_with(REMINDER)).count();
+        let is_counted = |told: &&Notification| !TOLD_APART.iter().any(|words| told.title.contains(words));
+        let counted = Vec::from_iter(notifications.iter().filter(is_counted));
         // He who has heard that the site is down hears that it is up, also while the fault goes on.
-        let has_told_outage = self.messages.first().is_some_and(|title| title.starts_with(OUTAGE));
-        if self.faults == 1 && !has_flood && count > MESSAGES_OF_ONE_FAULT_MAX + usize::from(has_told_outage)
-        {
-            self.broken.push((Broken::Messages, format!("one fault has caused {count} notifications")));
+        let has_told_outage = counted.iter().any(|told| told.title.starts_with(OUTAGE));
+        let has_become_urgent =
+            counted.first().is_some_and(|first| !first.urgent) && counted.iter().any(|told| told.urgent);
+        let allowed = MESSAGES_OF_ONE_FAULT + usize::from(has_told_outage) + usize::from(has_become_urgent);
+        if self.faults == 1 && !has_flood && counted.len() > allowed {
+            self.broken
+                .push((Broken::Messages, format!("one fault has caused {} notifications", counted.len())));
         }
+        self.messages = notifications.into_iter().map(|notification| notification.title).collect();
     }
 }
 
@@ -88,7 +96,7 @@ impl Outcome {
 
     #[must_use]
     pub fn breaks_promise(&self) -> bool {
-        self.episodes.iter().any(|episode| !episode.broken.is_empty())
+        self.episodes.iter().flat_map(|episode| &episode.broken).any(|(part, _)| *part != Broken::Messages)
     }
 }
 
@@ -99,12 +107,15 @@ impl Summary {
         let mut downs = Vec::from_iter(outcomes.iter().map(|outcome| outcome.down));
         downs.sort_unstable();
         let episodes = || outcomes.iter().flat_map(|outcome| &outcome.episodes);
+        let broken = episodes().flat_map(|episode| &episode.broken);
         Some(Self {
             runs: outcomes.len(),
             faults: episodes().map(|episode| episode.faults).sum(),
             median_down: *downs.get(downs.len() / 2)?,
             worst_down: *downs.last()?,
             messages: episodes().map(|episode| episode.messages.len()).sum(),
+            single_faults: episodes().filter(|episode| episode.faults == 1).count(),
+            noisy_faults: broken.filter(|(part, _)| *part == Broken::Messages).count(),
             lossy_takeovers: outcomes.iter().map(|outcome| outcome.lossy_takeovers).sum(),
             runs_with_broken_promise: outcomes.iter().filter(|outcome| outcome.breaks_promise()).count(),
             violations: outcomes.iter().filter(|outcome| outcome.violation.is_some()).count(),

@@ -8,7 +8,9 @@ use super::Story;
 use super::faults::Fault;
 use super::site::{HOME, NODES, SERVERS};
 use crate::three_weeks::{HOUR_MS, MINUTE_MS, TICK_MS};
+use stead_proto::features::absence::ANSWER_WITHIN_MS;
 use stead_proto::id::NodeId;
+use stead_proto::incident::{Incident, IncidentKind};
 
 /// The site must serve so soon, if the log names the healthy server as one with all commits.
 const SERVES_WITHIN_MS: u64 = 4 * MINUTE_MS;
@@ -40,6 +42,21 @@ impl Story {
             Some(format!("{server} could serve, and visitors fail for: {}", cause.as_str()))
         };
         Some(self.wait_until_gone(problem, SERVED_FOR_MS, within_ms))
+    }
+
+    /// A server that has been lost for long has had no answer. Without a leader, nothing can be recorded.
+    pub(super) fn await_absence(&mut self) -> Result<(), String> {
+        let problem = |story: &Self| {
+            let (state, now_ms) = (&story.run.world.state, story.run.now_ms());
+            let is_overdue = |incident: &Incident| {
+                let is_lost =
+                    matches!(incident.matter, IncidentKind::NodeLost(_)) && incident.closed_unix_ms.is_none();
+                is_lost && now_ms > incident.opened_unix_ms + ANSWER_WITHIN_MS
+            };
+            let is_due = state.incidents.iter().any(is_overdue) && story.run.world.leader().is_some();
+            (is_due && state.absence.is_none()).then(|| "silence has begun no absence".to_owned())
+        };
+        self.wait_until_gone(problem, TICK_MS, MINUTE_MS)
     }
 
     pub(super) fn await_wholeness(&mut self) -> Result<(), String> {

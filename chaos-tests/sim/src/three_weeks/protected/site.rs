@@ -4,6 +4,7 @@ use crate::mesh::fixtures::{self, member, web, www};
 use crate::mesh::swarm::Plan;
 use crate::models::site::{database, domain};
 use crate::rng::Rng;
+use crate::three_weeks::cold::mirror::{MIRROR_EVERY_MS, uploads};
 use crate::three_weeks::site as spread;
 use stead_proto::features::backup::spec::{BackupSpec, Keep, Proof};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec};
@@ -14,7 +15,7 @@ use stead_proto::features::notify::{Channel, Secret, Style};
 use stead_proto::features::placement::spec::{Home, Patience, Placement};
 use stead_proto::features::release::spec::ReleaseSpec;
 use stead_proto::genesis::Genesis;
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::NodeId;
 use stead_proto::limits::BACKUP_KEEP_MS_MIN;
 use stead_proto::roster::Role;
 use stead_proto::service::{Check, Service};
@@ -26,7 +27,6 @@ pub(super) const STANDBY: NodeId = NodeId(2);
 pub(super) const WITNESS: NodeId = NodeId(3);
 pub(super) const SERVERS: [NodeId; 2] = [HOME, STANDBY];
 pub(super) const NODES: [NodeId; 3] = [HOME, STANDBY, WITNESS];
-pub(super) const MIRROR_EVERY_MS: u32 = 2_000;
 const LEASE_MS: u32 = 2_000;
 /// The default is ten minutes, in which the cores would only wait.
 const HOME_AFTER_MS: u32 = 30_000;
@@ -46,11 +46,6 @@ pub(super) fn genesis(plan: &Plan) -> Genesis {
         witness.role = Role::Witness;
     }
     genesis
-}
-
-/// The mirror's name. Service, certificate, database and backup have the name `web`.
-pub(super) fn uploads() -> Name {
-    "uploads".parse().expect("the name is valid")
 }
 
 pub(super) fn site() -> Site {

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Changes that a snapshot lacks are on the disk under another name before it replaces them.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -338,9 +338,12 @@ impl LocalCopy {
         }
     }
 
-    /// The name of a database that was set aside.
-    pub(super) fn lost(&self) -> Option<String> {
-        self.database.tree.name_that_begins(&format!("{}{LOST}", self.database.name))
+    /// The name of the newest database that was set aside.
+    pub(super) fn lost(&self) -> Option<(String, Metadata)> {
+        let tree = &self.database.tree;
+        let names = tree.names_that_begin(&format!("{}{LOST}", self.database.name));
+        let files = names.into_iter().filter_map(|name| Some((tree.about_own(&name)?, name)));
+        files.max_by_key(|(found, _)| modified_unix_ms(found)).map(|(found, name)| (name, found))
     }
 
     #[cfg(test)]

@@ -41,6 +41,7 @@ use super::brake::{self, Brake};
 use super::job::{CURRENT_FOR, Job, PATIENCE, SILENCE_LASTS_AFTER, silence_text};
 use super::lag::Lag;
 use super::messages::{Answer, Question};
+use super::set_aside;
 use crate::base::clock;
 pub(crate) use contents::FIRST_DAMAGE;
 use copy::LocalCopy;
@@ -393,10 +394,6 @@ impl Copying<'_> {
                 "could not take changes of {name} after a move: {} belongs to another user than its directory. Give both to one user",
                 spec.path
             ))
-        } else if let Some(lost) = copy.lost() {
-            Some(format!(
-                "had changes of {name} that the other servers lack. They are in {lost:?} beside it. Compare the two, then delete that"
-            ))
         } else if let Some((node, peer)) = silent {
             Some(silence_text(name, &state.name_of(*node), peer.behind))
         } else if *step == Step::Stray && !self.job.has_lease() {
@@ -416,6 +413,9 @@ impl Copying<'_> {
             bytes: copy.own.as_ref().map_or(0, |(_, own)| own.bytes),
             behind_ms: self.peers.iter().filter_map(behind).collect(),
             problem,
+            set_aside: copy.lost().map(|(file, found)| {
+                set_aside::notice("unsent changes", name, &format!("{}/{file}", spec.directory()), &found)
+            }),
             is_held: self.brake.now.is_held,
             answer: self.brake.now.answer,
             ..FilesSeen::default()

@@ -117,6 +117,12 @@ impl Sqlite {
         let source = self.tree.read_own(with).ok_or(io::ErrorKind::NotFound)?;
         self.tree.create_for_writers(&self.name)?;
         let mut connection = self.connect(runtime)?;
+        if self.has_other_page_size_than(&source)? {
+            // A write-ahead log fixes the size of the pages. The new content brings its own journal mode.
+            connection.query("pragma journal_mode = delete").map_err(|error| {
+                io::Error::other(format!("its pages have a new size, and it is open here. Restart the application on this server ({error})"))
+            })?;
+        }
         if self.user().id != self.tree.owner.0 {
             source.set_permissions(Permissions::from_mode(0o640))?;
         }
@@ -159,6 +165,11 @@ impl Sqlite {
     #[cfg(test)]
     pub(super) fn pause_tail(&self) -> impl Sized {
         self.tail.as_ref().map(|(tail, _)| tail.lock())
+    }
+
+    fn has_other_page_size_than(&self, other: &File) -> io::Result<bool> {
+        let Some(file) = self.file()? else { return Ok(false) };
+        Ok(patch::page_bytes(&whole_copy::header(&file)?) != patch::page_bytes(&whole_copy::header(other)?))
     }
 
     fn connect<'a>(&self, runtime: &'a Runtime) -> io::Result<Connection<'a>> {

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** A standby reports files only while a takeover would find them whole.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -16,6 +16,7 @@ use crate::base::disk::explain;
 use crate::features::files::brake::held_text;
 use crate::features::files::job::{SILENCE_LASTS_AFTER, silence_text};
 use crate::features::files::omissions::{self, Omission};
+use crate::features::files::set_aside;
 
 impl Mirroring<'_> {
     /// `error` is that of the round.
@@ -62,6 +63,7 @@ impl Mirroring<'_> {
             },
             behind_ms: heard.filter_map(|(node, _)| Some((*node, behind_ms?))).collect(),
             problem,
+            set_aside: self.set_aside(),
             is_held,
             answer: self.brake.now.answer,
             standstill: self.recent_loss(),
@@ -140,20 +142,20 @@ impl Mirroring<'_> {
                 None => format!("has no whole copy of {name} yet"),
             });
         }
-        self.inspection.scripts.problem(name).or_else(|| self.kept_files())
+        self.inspection.scripts.problem(name)
     }
 
-    fn kept_files(&self) -> Option<String> {
-        let (name, home) = (&self.job.name, &self.copy.settings.home);
-        let kinds = [
-            (deleted_directory(home), format!("has kept the many files of {name} that the holder has lost")),
-            (lost_directory(home), format!("had changes of {name} that the other servers lack")),
-        ];
-        let has_files = |path: &Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
-        let (path, what) = kinds.into_iter().find(|(path, _)| has_files(path))?;
-        Some(format!(
-            "{what}. Those files are in {}. Take what you need, then delete that directory",
-            path.display()
-        ))
+    /// The newer of the two kinds.
+    fn set_aside(&self) -> Option<String> {
+        let home = &self.copy.settings.home;
+        let kinds =
+            [(deleted_directory(home), "many deleted files"), (lost_directory(home), "unsent changes")];
+        let with_files = |(path, what): (PathBuf, &'static str)| {
+            fs::read_dir(&path).ok()?.next()?.ok()?;
+            Some((path.metadata().ok()?, path, what))
+        };
+        let (found, path, what) =
+            kinds.into_iter().filter_map(with_files).max_by_key(|(found, ..)| found.modified().ok())?;
+        Some(set_aside::notice(what, &self.job.name, &path.display().to_string(), &found))
     }
 }

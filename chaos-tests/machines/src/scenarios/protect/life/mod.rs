@@ -198,10 +198,10 @@ impl Day {
 
     fn lose_the_others(&mut self, world: &mut World) -> anyhow::Result<()> {
         let Scene { laptop, visitor, .. } = &mut self.scene;
-        world.machine("tiny")?.lose_power()?;
+        world.machine("web2")?.lose_power()?;
         std::thread::sleep(BETWEEN_LOSSES);
         laptop.try_to_enter("stead status")?;
-        world.machine("web2")?.lose_power()?;
+        world.machine("tiny")?.lose_power()?;
         laptop.wait_for_status("/databases/0/state", "unprotected")?;
         ensure!(visitor.wait_until_served()? == "web1");
         visitor.report("while the two other servers were lost");
@@ -216,7 +216,7 @@ impl Day {
         self.expect_move("a loss of power", "web2", || world.machine("web1")?.lose_power())?;
         world.machine("web1")?.boot()?;
         let Scene { laptop, visitor, .. } = &mut self.scene;
-        laptop.wait_for("ssh web1 'rm -rf /var/lib/stead/files/*/lost'; stead status")?;
+        laptop.wait_for("stead status")?;
         laptop.wait_for_status(HOLDER, "web1")?;
         visitor.wait_until_served()?;
         laptop.wait_for("stead status").map(drop)

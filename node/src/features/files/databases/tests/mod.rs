@@ -116,11 +116,26 @@ fn whatever_the_application_does_both_servers_have_its_database() {
             }
         }
         assert_eq!(other.run(".sha3sum --schema"), holder.run(".sha3sum --schema"));
-        assert_eq!(other.copy.lost(), None);
+        assert!(other.copy.lost().is_none());
         Ok(())
     };
     let all = (prop::sample::select(layouts.to_vec()), prop::collection::vec(step, 20..40));
     TestRunner::new(config).run(&all, play).unwrap();
+}
+
+#[needs("sqlite3")]
+#[test]
+fn a_copy_follows_a_change_of_the_page_size() {
+    let (mut holder, mut other) = pair(&format!("{TABLES}; {ONE_ROW}"));
+    holder.application = None;
+    holder.run("pragma journal_mode = delete; pragma page_size = 16384; vacuum; pragma journal_mode = wal");
+    holder.run(ONE_ROW);
+    holder.publish();
+    other.take(&holder);
+    assert_eq!(
+        other.run("pragma page_size; pragma journal_mode; select count(*) from notes"),
+        "16384\nwal\n2"
+    );
 }
 
 /// After a crash, the index counts commits from 0 again.

@@ -22,7 +22,7 @@ pub(in crate::three_weeks) struct Guard {
     process: Process,
     starts: u64,
     /// Whether the application runs, and answers only with errors.
-    pub(super) is_dead: bool,
+    pub(in crate::three_weeks) is_dead: bool,
     /// The last order of this agent, and the permit that it found at its start.
     order: Option<(Order, Option<Instant>)>,
     jobs: Told<JobsSeen>,
@@ -37,7 +37,7 @@ enum Process {
 }
 
 impl Guard {
-    pub(super) const fn new(is_dead: bool) -> Self {
+    pub(in crate::three_weeks) const fn new(is_dead: bool) -> Self {
         Self {
             now: Instant::ZERO,
             permit: None,
@@ -52,18 +52,18 @@ impl Guard {
         }
     }
 
-    pub(super) fn restart_agent(&mut self) {
+    pub(in crate::three_weeks) fn restart_agent(&mut self) {
         self.order = None;
         self.jobs = Told::nothing();
         self.health = Told::nothing();
     }
 
-    pub(super) fn has_permit(&self) -> bool {
+    pub(in crate::three_weeks) fn has_permit(&self) -> bool {
         self.permit.is_some_and(|permit| is_valid(permit, self.now))
     }
 
     /// Whether the application gets processor time.
-    pub(super) fn is_active(&self) -> bool {
+    pub(in crate::three_weeks) fn is_active(&self) -> bool {
         self.process != Process::Stopped && self.now < self.lease_end
     }
 
@@ -74,7 +74,7 @@ impl Guard {
     }
 
     /// `decided` is `None` while no agent works. `is_allowed` tells whether the mirror lets the application start.
-    pub(super) fn step(&mut self, now: Instant, decided: Option<&Decided>, is_allowed: bool) {
+    pub(in crate::three_weeks) fn step(&mut self, now: Instant, decided: Option<&Decided>, is_allowed: bool) {
         self.now = now;
         if let Some(decided) = decided {
             self.obey(decided);
@@ -94,7 +94,7 @@ impl Guard {
     }
 
     /// What the agent finds. The application's check needs the database.
-    pub(super) fn report(&mut self, has_database: bool, events: &mut Vec<Event>) {
+    pub(in crate::three_weeks) fn report(&mut self, has_database: bool, events: &mut Vec<Event>) {
         let health = if self.answers() && has_database {
             ServiceSeen::Healthy
         } else {

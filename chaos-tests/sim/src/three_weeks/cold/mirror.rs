@@ -1,14 +1,14 @@
 //! The uploads on one server, with the agent's real rules for whose snapshot counts. A snapshot arrives in one step.
 
-use super::site::{HOME, MIRROR_EVERY_MS, uploads};
 use crate::models::view::View;
 use stead_proto::features::files::FilesSeen;
 use stead_proto::features::files::handover::{Handover, Obstacle};
 use stead_proto::features::files::mirror::{Facts, Role, Step};
 use stead_proto::features::files::sqlite::{Live, Silence, Version};
-use stead_proto::id::NodeId;
+use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Event, Observation};
 
+pub(in crate::three_weeks) const MIRROR_EVERY_MS: u32 = 2_000;
 /// As in the agent.
 const SILENCE_LASTS_AFTER_MS: u64 = 10_000;
 const CURRENT_FOR_MS: u64 = 60_000;
@@ -16,10 +16,10 @@ const PATIENCE_MS: u64 = 34_000;
 const SUCCESSOR_SILENT_MS_MAX: u64 = 3_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Mirror {
+pub(in crate::three_weeks) struct Mirror {
     disk: Disk,
     /// Whether the application may start. It is on a tmpfs.
-    pub(super) is_allowed: bool,
+    pub(in crate::three_weeks) is_allowed: bool,
     thread: Thread,
 }
 
@@ -46,35 +46,45 @@ struct Thread {
 }
 
 /// The other server, if it answers.
-pub(super) type Peer = Option<(NodeId, Option<Version>)>;
+pub(in crate::three_weeks) type Peer = Option<(NodeId, Option<Version>)>;
+
+/// The mirror's name. Service, certificate, database and backup have the name `web`.
+pub(in crate::three_weeks) fn uploads() -> Name {
+    "uploads".parse().expect("the name is valid")
+}
 
 impl Mirror {
-    pub(super) fn new(node: NodeId) -> Self {
-        let is_first = node == HOME;
+    pub(in crate::three_weeks) fn new(node: NodeId, is_first: bool) -> Self {
         let version = is_first.then(|| Version { generation: 1, author: node, ..Version::default() });
         Self { disk: Disk { version, is_original: is_first, ..Disk::default() }, ..Self::default() }
     }
 
-    pub(super) fn restart_agent(&mut self) {
+    pub(in crate::three_weeks) fn restart_agent(&mut self) {
         self.thread = Thread::default();
     }
 
-    pub(super) fn version(&self) -> Option<Version> {
+    pub(in crate::three_weeks) fn version(&self) -> Option<Version> {
         self.disk.version.clone()
     }
 
-    pub(super) const fn upload(&mut self) {
+    pub(in crate::three_weeks) const fn upload(&mut self) {
         self.disk.is_changed = true;
     }
 
     /// Whether the thread would do anything in this step.
-    pub(super) fn is_due(&self, view: &View<'_>, has_permit: bool) -> bool {
+    pub(in crate::three_weeks) fn is_due(&self, view: &View<'_>, has_permit: bool) -> bool {
         view.now.unix_ms >= self.thread.next_round_ms
             || has_permit != self.is_allowed
             || !view.decided.handovers.is_empty()
     }
 
-    pub(super) fn round(&mut self, view: &View<'_>, has_permit: bool, peer: &Peer, events: &mut Vec<Event>) {
+    pub(in crate::three_weeks) fn round(
+        &mut self,
+        view: &View<'_>,
+        has_permit: bool,
+        peer: &Peer,
+        events: &mut Vec<Event>,
+    ) {
         let now_ms = view.now.unix_ms;
         self.thread.next_round_ms = now_ms + u64::from(MIRROR_EVERY_MS) / 2;
         self.thread.since_ms.get_or_insert(now_ms);
@@ -177,16 +187,13 @@ impl Mirror {
         let now_ms = view.now.unix_ms;
         let age_ms = self.thread.current_ms.map(|at_ms| now_ms - at_ms);
         let is_stale = age_ms.is_none_or(|age_ms| age_ms > PATIENCE_MS);
-        let mut problem = if self.thread.has_no_room {
+        let problem = if self.thread.has_no_room {
             Some("cannot copy uploads: the disk is full".to_owned())
         } else if self.silent_ms(now_ms) > PATIENCE_MS {
             Some("gets no answer about uploads".to_owned())
         } else {
             None
         };
-        if self.disk.set_aside_ms.is_some() {
-            problem.get_or_insert("had changes of uploads that the other servers lack".to_owned());
-        }
         let behind_ms =
             age_ms.filter(|_| !self.thread.has_no_room).map(|ms| ms.try_into().unwrap_or(u32::MAX));
         let peers = view.state.files_sources(&uploads(), view.me);
@@ -194,6 +201,7 @@ impl Mirror {
             files: u32::from(self.disk.version.is_some() && !(self.thread.has_no_room && is_stale)),
             behind_ms: peers.into_iter().filter_map(|peer| Some((peer, behind_ms?))).collect(),
             problem,
+            set_aside: self.disk.set_aside_ms.map(|at_ms| format!("has set aside uploads at {at_ms}")),
             ..FilesSeen::default()
         }
     }
