@@ -337,6 +337,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         cases::ALL_STORES_IMAGES,
         protect::power_cuts::play,
     ),
+    on_trixie(
+        "protect-unattended",
+        "Twenty-five faults in a row under a writing visitor; without a command, the site serves, and the mesh is whole again",
+        cases::COMPOSE_BLOG_IMAGES,
+        protect::unattended::play,
+    ),
     // The longest of its group comes first.
     on_trixie(
         "life-deployments",

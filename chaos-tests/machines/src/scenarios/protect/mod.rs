@@ -22,6 +22,7 @@ pub(super) mod restored;
 pub(super) mod speed;
 pub(super) mod stopped_standby;
 pub(super) mod story;
+pub(super) mod unattended;
 
 use super::{HOLDER, SERVERS};
 use crate::host::until;
