@@ -25,7 +25,7 @@ pub(crate) fn in_place_of_random_mac(uplink: &str, mac: [u8; 6]) -> Option<[u8; 
 
 fn is_random(root: &Root, uplink: &str, mac: [u8; 6]) -> bool {
     let read =
-        |attribute: &str| root.text(&format!("/sys/class/net/{uplink}/{attribute}"), ATTRIBUTE_BYTES_MAX);
+        |attribute: &str| root.text(format!("/sys/class/net/{uplink}/{attribute}"), ATTRIBUTE_BYTES_MAX);
     // That directory may show another network namespace.
     let is_same_link = read("address").trim() == mac.map(|byte| format!("{byte:02x}")).join(":");
     is_same_link && read("addr_assign_type").trim() == RANDOM
