@@ -18,10 +18,11 @@ fn three_weeks_of_faults_need_no_operator() {
     assert!(outcomes.iter().all(|outcome| outcome.rebuilds >= 3 && outcome.writes > 1_000), "{outcomes:#?}");
 }
 
+/// In seed 2010, the primary returns and cannot reach the holder, whose copy is late. In seed 2047, it does not hear the leader.
 #[test]
 fn the_protected_site_needs_no_command() {
     stead_proto::sign::mock::switch_on();
-    let seeds = 1..=2;
+    let seeds = [1, 2010, 2047];
     let outcomes = Vec::from_iter(seeds.map(|seed| protected::play(seed, StepLog::default())));
     assert!(protected::Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
 }

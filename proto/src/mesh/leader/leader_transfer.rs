@@ -5,11 +5,13 @@
 //! receive the entry that admits it. A node that does not hear the leader gets no entries and cannot be a
 //! successor, so leadership should go to a node that reaches all voters.
 //!
+//! A link that carries only one way counts as broken: the leader may well hear a node that gets none of its entries.
+//!
 //! **Invariant.** The leader steps down only for a voter that reaches a strict superset of the voters that it
 //! reaches, so leadership cannot oscillate. One voter's report is enough and may be false, so this happens at
 //! most once per [`AGAIN`].
 //!
-//! Databases add two cases. A leader that does not hear a primary steps down sooner, because writers may be
+//! Databases add two cases. A leader that does not reach a primary steps down sooner, because writers may be
 //! waiting for an entry. And a primary does not stay the leader, because its loss would need an election first.
 
 use crate::id::NodeId;
@@ -26,7 +28,7 @@ const LASTS: Span = Span::from_ms(10_000);
 const ASIDE: Span = Span::from_ms(5_000);
 /// The minimum interval between transfers.
 const AGAIN: Span = Span::from_ms(600_000);
-/// [`LASTS`] and [`AGAIN`] for a leader that does not hear the primary of a database.
+/// [`LASTS`] and [`AGAIN`] for a leader that does not reach the primary of a database.
 const WITHOUT_PRIMARY: (Span, Span) = (Span::from_ms(1_500), Span::from_ms(15_000));
 
 #[derive(Debug, Default)]
@@ -53,7 +55,7 @@ impl Mesh {
         }
         let since = *self.leader_transfer.since.get_or_insert(now);
         let misses_primary =
-            self.state.replaceable_primaries().any(|node| node != self.me && !self.hears(now, node));
+            self.state.replaceable_primaries().any(|node| !self.reaches_both_ways(now, node));
         let (lasts, again) = if misses_primary { WITHOUT_PRIMARY } else { (LASTS, AGAIN) };
         if now.since(since) >= lasts && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= again)
         {
@@ -63,12 +65,22 @@ impl Mesh {
         }
     }
 
+    fn reaches_both_ways(&self, now: Instant, node: NodeId) -> bool {
+        node == self.me || (self.hears(now, node) && !self.reports_silence(now, node, self.me))
+    }
+
+    /// Whether a fresh report of `listener` says that it does not hear `speaker`.
+    fn reports_silence(&self, now: Instant, listener: NodeId, speaker: NodeId) -> bool {
+        let reach = self.peer_table.fresh_report(now, listener).and_then(|report| report.reach_of(speaker));
+        reach.is_some_and(|reach| u64::from(reach.heard_ms_ago) >= PATIENCE.as_ms())
+    }
+
     /// Whether a following voter reaches all voters that this leader reaches, and at least one more. If this leader is a
     /// primary and reaches all, it is enough that the voter is no primary.
     fn has_better_connected_voter(&self, now: Instant) -> bool {
         let voters = &self.state.config.voters;
         let mine: BTreeSet<NodeId> =
-            voters.iter().copied().filter(|voter| *voter == self.me || self.hears(now, *voter)).collect();
+            voters.iter().copied().filter(|voter| self.reaches_both_ways(now, *voter)).collect();
         let is_primary = |node: NodeId| self.state.replaceable_primaries().any(|primary| primary == node);
         let reaches_all = mine.len() == voters.len();
         if reaches_all && !is_primary(self.me) {
@@ -81,7 +93,11 @@ impl Mesh {
         };
         mine.iter().filter(|voter| **voter != self.me).any(|voter| {
             let Some(row) = follows(voter) else { return false };
-            let hears = |node: &NodeId| node == voter || liveness::reaches(row, *node, now, PATIENCE);
+            let hears = |node: &NodeId| {
+                node == voter
+                    || (liveness::reaches(row, *node, now, PATIENCE)
+                        && !self.reports_silence(now, *node, *voter))
+            };
             mine.iter().all(hears)
                 && if reaches_all { !is_primary(*voter) } else { voters.difference(&mine).any(hears) }
         })

@@ -1,6 +1,7 @@
 //! When the holder hands its endpoint to a server that could serve it better, and to which.
 
 use crate::id::{Name, NodeId};
+use crate::incident::IncidentKind;
 use crate::inventory;
 use crate::lease::Readiness;
 use crate::mesh::{Effect, Mesh};
@@ -65,11 +66,22 @@ impl Mesh {
         // Its application cannot reach the database while its quarantine is in force, and the takeover suspends that.
         let may_work =
             |node: &NodeId| self.state.is_quarantined(*node) && !self.state.site.databases.is_empty();
-        others().find(fit).or_else(|| others().find(ready)).or_else(|| {
-            others().find(|node| {
-                (leaving || may_work(node)) && self.peer_table.fresh_report(now, *node).is_some()
-            })
-        })
+        let is_last_resort = |node: &NodeId| match self.peer_table.fresh_report(now, *node) {
+            Some(_) => leaving || may_work(node),
+            None => self.has_only_working_database(name, *node),
+        };
+        others().find(fit).or_else(|| others().find(ready)).or_else(|| others().find(is_last_resort))
+    }
+
+    /// Whether the application cannot work here for lack of a database that, by the log, serves on `node`. If the link between the two is
+    /// broken, this node can neither get a copy, nor hear that the other one is ready.
+    fn has_only_working_database(&self, name: &Name, node: NodeId) -> bool {
+        let Some(database) = self.state.database_lacking_on(name, self.me) else { return false };
+        let is_primary = self.state.databases.get(&database).is_some_and(|record| record.primary == node);
+        let failures = [IncidentKind::DatabaseDown(database), IncidentKind::NodeLost(node)];
+        is_primary
+            && !self.state.is_quarantined(node)
+            && failures.iter().all(|kind| self.state.incidents.open(kind).is_none())
     }
 
     fn could_serve(&self, now: Instant, name: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
