@@ -92,12 +92,14 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         lab.until("b is promoted", |lab| lab.stead("database promote main --on b --accept-loss").map(Some))?;
         lab.until("b accepts a write", |lab| write(lab, 2, 3).map(Some))?;
         lab.server(0)?.boot()?;
-        lab.until_status_says("`stead database replace main --on a`")?;
-        let kept = lab
-            .until("a has started", |lab| lab.sql(0, "select 2 in (select number from entries)").map(Some))?;
-        ensure!(kept == "t", "the lost commit was not kept");
-        lab.until("the mesh takes a command", |lab| lab.stead("database replace main --on a").map(Some))?;
         lab.until_protected()?;
+        lab.until_status_says("a keeps data of main that differs from the primary's")?;
+        let kept = lab.server(0)?.shell(
+            "cd \"$PGDATA\".stead/replaced-*; rm -f standby.signal postmaster.pid
+             echo 'select 2 in (select number from entries) as kept' |
+                 postgres --single -D . -c synchronous_commit=off -c max_wal_senders=0 postgres",
+        )?;
+        ensure!(kept.contains("kept = \"t\""), "the lost commit was not kept: {kept}");
 
         lab.until("the database is removed", |lab| {
             lab.mesh.change_site(|site| site.databases.clear()).map(Some)

@@ -130,9 +130,8 @@ impl Following {
         let is_other = matches!(local.data, Data::Present { system_id, .. } if system_id != record.system_id);
         let is_abandoned = local.newcomer.is_some_and(|newcomer| newcomer.quiet_for >= ABANDONED_AFTER)
             || (local.server == Server::Stopped && turn.may_start);
-        // Without the relay, the application on a standby reaches the copy, and may have the right to write to it.
-        let was_written_to =
-            turn.facts.is_direct && matches!(&local.server, Server::Standby(standby) if standby.has_own_data);
+        // A copy that somebody has promoted is left alone: he may be using it.
+        let was_written_to = matches!(&local.server, Server::Standby(standby) if standby.has_own_data);
         turn.step.has_newcomer = local.has_held_database && is_other;
         if local.has_held_database && if is_other { is_abandoned } else { was_written_to } {
             self.set_aside(turn, primary, problem);

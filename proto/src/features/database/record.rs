@@ -20,7 +20,7 @@ pub struct Record {
     pub revision: u64,
     /// The log index of the last promotion.
     pub epoch: u64,
-    /// Data of an earlier epoch may hold commits that the primary lacks. Only an operator has it replaced.
+    /// Data of an earlier epoch may hold commits that the primary lacks. It is replaced only on the servers in `replace`.
     pub epoch_min: u64,
     pub primary: NodeId,
     /// The copies that have every acknowledged commit.
@@ -31,7 +31,7 @@ pub struct Record {
     pub system_id: u64,
     /// That of the request behind the last change. A keeper that finds its own knows that the record is recent.
     pub nonce: u64,
-    /// The servers whose data an operator has allowed to replace.
+    /// The servers that set their data aside, and get a new copy.
     pub replace: BTreeSet<NodeId>,
     /// The primary that the last takeover replaced, until the new one changes its copies. MariaDB stays closed until then.
     pub previous: Option<NodeId>,

@@ -5,6 +5,7 @@
 //! primary signs that its disk is full, or is in quarantine. A copy in quarantine replaces none.
 //! During an absence, the best copy replaces an isolated primary at once. [`super::late`] has all other takeovers that may lose commits.
 
+use super::LATE_COPIES_SINCE;
 use super::spec::{DatabaseSpec, Engine};
 use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
@@ -222,8 +223,14 @@ impl State {
         by: &Operator,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
+        // The former primary may return when the operator has left. Its data is then set aside, as after a late copy.
+        let mut replace = self.database_servers(name);
+        replace.remove(&node);
+        if self.version < LATE_COPIES_SINCE {
+            replace.clear();
+        }
         let record = self.record_with_copy(name, node)?;
-        *record = Record::begin(index, node, record.system_id);
+        *record = Record { replace, ..Record::begin(index, node, record.system_id) };
         self.track_late_copies(name, None, unix_ms);
         let line = IncidentText::DatabaseForced { by: by.name.clone(), node: self.name_of(node) };
         self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
