@@ -198,6 +198,23 @@ fn the_site_comes_home_until_that_keeps_failing() {
 }
 
 #[test]
+fn a_home_whose_application_keeps_failing_without_rehearsals_gets_one_try_a_week() {
+    let (mut world, home) = with_home();
+    for _ in 0..3 {
+        assert_eq!(world.holders(), [home]);
+        world.service(home, false);
+        let (other, _) = world.until_served(Some(home), 5_000);
+        world.run_ms(2_000);
+        world.service(home, true);
+        ms_until_moved(&mut world, other, 20_000);
+        world.run_ms(2_000);
+    }
+    let hindrance_after = |days| state(&world).hindrance(&www(), home, unix_ms(&world) + days * DAY_MS);
+    assert_eq!([0, 6].map(hindrance_after), [Some(Hindrance::KeepsFailing); 2]);
+    assert_eq!(hindrance_after(7), None);
+}
+
+#[test]
 fn a_home_that_was_lost_three_times_gets_the_site_again_a_day_later() {
     let (mut world, home) = with_home();
     for _ in 0..3 {

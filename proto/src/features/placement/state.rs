@@ -19,13 +19,15 @@ const PATIENCE_MS_MIN: u32 = 3_000;
 const NOTICED_WITHIN_MS: u32 = 2_000;
 /// A server that has lost the endpoint so often within a day keeps failing.
 const LOSSES_MAX: usize = 3;
+/// If only a move can show whether its application works again, such a server gets one try in this time.
+const TRY_EVERY_MS: u64 = 7 * DAY_MS;
 
 /// Why an endpoint does not return home.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Hindrance {
     #[error("an operator has moved it")]
     Ordered,
-    #[error("its home has lost it {LOSSES_MAX} times within a day")]
+    #[error("its home has lost it {LOSSES_MAX} times or more")]
     KeepsFailing,
     #[error("its home is not in service")]
     NotInService,
@@ -107,11 +109,14 @@ impl State {
     /// Losses count for a day. But if only a move can show whether the application works there again, each try is an outage.
     fn keeps_failing(&self, endpoint: &Name, node: NodeId, unix_ms: u64) -> bool {
         let losses = self.losses(endpoint, node);
-        let cannot_be_checked = self.has_application_failed_on(endpoint, node) && !self.site.rehearses();
-        let end_unix_ms = match losses.last() {
-            Some((last_unix_ms, _)) if cannot_be_checked || !Rule::HomeAgain.holds() => *last_unix_ms,
-            Some(_) | None => unix_ms,
-        };
+        let Some(&(last_unix_ms, _)) = losses.last() else { return false };
+        if self.has_application_failed_on(endpoint, node) && !self.site.rehearses() {
+            let failures = losses.iter().filter(|(_, cause)| cause.is_of_application());
+            if failures.count() >= LOSSES_MAX && unix_ms.abs_diff(last_unix_ms) < TRY_EVERY_MS {
+                return true;
+            }
+        }
+        let end_unix_ms = if Rule::HomeAgain.holds() { unix_ms } else { last_unix_ms };
         losses.iter().filter(|(at, _)| end_unix_ms.abs_diff(*at) < DAY_MS).count() >= LOSSES_MAX
     }
 
