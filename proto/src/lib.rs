@@ -29,7 +29,7 @@ pub mod state;
 pub use base::marks;
 #[cfg(not(feature = "weaken"))]
 use base::marks;
-pub use base::{codec, cron, id, limits, root_code, rules, sentences, sign, time};
+pub use base::{codec, cron, id, limits, machine, root_code, rules, sentences, sign, time};
 use base::{peak, text};
 pub use flood::{detect, telemetry};
 pub use lease::{config, plan};

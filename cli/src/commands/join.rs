@@ -10,8 +10,9 @@ use crate::{ask, uplink};
 use clap::Args;
 use serde::Serialize;
 use std::io::Read as _;
-use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
+use stead_node::base::route;
 
 /// Add this machine to a mesh, with a ticket from `stead invite`
 #[derive(Debug, Args)]
@@ -117,13 +118,8 @@ fn own_address(session: &Session) -> Result<IpAddr, Failure> {
     let to = context.nodes.iter().flat_map(|node| &node.addresses);
     let to = to.filter_map(|address| address.to_socket_addrs().ok()).flatten();
     let from = |to: std::net::SocketAddr| {
-        let any: IpAddr = if to.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
-        // No packet is sent: the kernel only looks up the route.
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(to).ok()?;
-        let own = Some(socket.local_addr().ok()?.ip());
         // A private source address towards a public peer means NAT: the peer could not connect to it.
-        own.filter(|own| {
+        route::source_towards(to).filter(|own| {
             !own.is_loopback() && !own.is_unspecified() && (!is_private(*own) || is_private(to.ip()))
         })
     };

@@ -126,8 +126,7 @@ fn missing_capability(uplink: &str) -> Option<String> {
 impl Kernel {
     /// `None` if the machine cannot be identified.
     pub(super) fn machine(&self) -> Option<Machine> {
-        let mac = self.mac()?;
-        Some(identity::in_place_of_random_mac(&self.uplink.as_ref()?.name, mac).unwrap_or(mac))
+        Some(identity::machine(&self.uplink.as_ref()?.name, self.mac()?))
     }
 
     pub(super) fn mac(&self) -> Option<Machine> {

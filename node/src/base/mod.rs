@@ -16,6 +16,7 @@ pub(crate) mod process;
 pub mod program;
 pub mod random;
 pub mod replace;
+pub mod route;
 #[cfg(target_os = "linux")]
 pub(crate) mod seccomp;
 pub(crate) mod secret_file;

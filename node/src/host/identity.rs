@@ -1,26 +1,17 @@
-//! What tells this machine from one that boots a copy of its disk, if its MAC address does not.
-//!
-//! The kernel draws a new MAC address at each boot for an uplink that has none of its own, as in many containers. A server that counted as
-//! a copy after each reboot could not join while another voter is lost.
+//! Reads what tells this machine from one that boots a copy of its disk. [`stead_proto::machine`] decides.
 
-use std::net::{IpAddr, UdpSocket};
-
-use sha2::{Digest as _, Sha256};
+use stead_proto::machine::{Interface, Machine};
 
 use super::Root;
+use crate::base::route;
 
 /// `NET_ADDR_RANDOM`, in `addr_assign_type`.
 const RANDOM: &str = "1";
 const ATTRIBUTE_BYTES_MAX: u64 = 64;
-/// Each with an address for documentation, which only the default route leads to. Nothing is sent there.
-const FAMILIES: [(&str, &str); 2] = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];
 
-/// Six bytes of this machine's IP address, if the kernel has drawn `mac` at random.
-pub(crate) fn in_place_of_random_mac(uplink: &str, mac: [u8; 6]) -> Option<[u8; 6]> {
-    if !is_random(&Root::of_this_server(), uplink, mac) {
-        return None;
-    }
-    Sha256::digest(source_address()?.to_string()).first_chunk().copied()
+pub(crate) fn machine(uplink: &str, mac: [u8; 6]) -> Machine {
+    let is_mac_random = is_random(&Root::of_this_server(), uplink, mac);
+    Interface { mac, is_mac_random, address: route::default_sources().first().copied() }.machine()
 }
 
 fn is_random(root: &Root, uplink: &str, mac: [u8; 6]) -> bool {
@@ -29,14 +20,6 @@ fn is_random(root: &Root, uplink: &str, mac: [u8; 6]) -> bool {
     // That directory may show another network namespace.
     let is_same_link = read("address").trim() == mac.map(|byte| format!("{byte:02x}")).join(":");
     is_same_link && read("addr_assign_type").trim() == RANDOM
-}
-
-fn source_address() -> Option<IpAddr> {
-    FAMILIES.into_iter().find_map(|(any, far_away)| {
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(far_away).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
 }
 
 #[cfg(test)]

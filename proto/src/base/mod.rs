@@ -4,6 +4,7 @@ pub mod codec;
 pub mod cron;
 pub mod id;
 pub mod limits;
+pub mod machine;
 #[cfg(not(feature = "weaken"))]
 pub(crate) mod marks;
 #[cfg(feature = "weaken")]

@@ -147,6 +147,8 @@ pub enum Rule {
     Notice,
     /// A home's failures count for a day.
     HomeAgain,
+    /// A machine whose MAC address is random is known by its IP address.
+    SameMachine,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.

@@ -1,7 +1,7 @@
 //! Keeps the forwarder running, and gives it and the kernel the core's decisions.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use stead_proto::features::forwarding::{ForwarderSeen, Forwarding, Table};
@@ -15,6 +15,7 @@ use super::own_addresses::addresses_of_others;
 use super::routing::router::RoutingInputs;
 use crate::base::config::Config;
 use crate::base::identity::Identity;
+use crate::base::route;
 use crate::companion::handle::Handle;
 use crate::features::forwarding::Forwarder;
 use crate::kernel::divert::{Divert, Rules};
@@ -107,16 +108,8 @@ impl Supervisor {
 
 /// First the addresses at which visitors arrive: the public ones, or behind NAT those of the default route.
 fn in_dial_order(own: &BTreeSet<IpAddr>, public: &BTreeSet<IpAddr>) -> Vec<IpAddr> {
-    let source = |any: IpAddr, far: IpAddr| {
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        // This only looks up the route.
-        socket.connect((far, 9)).and_then(|()| socket.local_addr()).map(|at| at.ip()).ok()
-    };
-    let default = [
-        source(Ipv4Addr::UNSPECIFIED.into(), [203, 0, 113, 1].into()),
-        source(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()),
-    ];
+    let default = route::default_sources();
     let mut own: Vec<IpAddr> = own.iter().copied().collect();
-    own.sort_by_key(|address| (!public.contains(address), !default.contains(&Some(*address))));
+    own.sort_by_key(|address| (!public.contains(address), !default.contains(address)));
     own
 }

@@ -8,9 +8,7 @@ use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::Memory;
 use tokio::time::timeout;
 
-/// The hardware address of a machine's uplink: a copy of its disk that boots elsewhere has another one. [`crate::host::identity`]
-/// has an exception.
-pub(crate) type Machine = [u8; 6];
+pub(crate) use stead_proto::machine::Machine;
 /// The metadata key of the machine on which this node last joined.
 pub(crate) const MACHINE_KEY: &str = "machine";
 pub(crate) const INCARNATION_KEY: &str = "incarnation";

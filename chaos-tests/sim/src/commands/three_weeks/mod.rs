@@ -19,7 +19,9 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// Simulate 21 days in which servers, a disk, a token, the application and a provider fail, and nobody helps.
 ///
-/// Each seed runs twice, whole and coarse, and both are compared. Example: cargo sim three-weeks --protected --seeds 100
+/// Without --coarse or --protected, each seed runs twice, whole and coarse, and both are compared.
+///
+/// Example: cargo sim three-weeks --protected --seeds 100
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// The number of seeds. They run on all CPUs.

@@ -10,6 +10,7 @@ use crate::three_weeks::server::Services;
 use crate::three_weeks::writes::{is_full, view};
 use std::collections::BTreeMap;
 use stead_proto::id::NodeId;
+use stead_proto::machine::{Interface, Machine};
 use stead_proto::mesh::{Event, Observation};
 
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub(super) struct Machines {
     pub(super) is_mirror_congested: bool,
     /// When each agent that is on its way starts.
     pub(super) starts_ms: BTreeMap<NodeId, u64>,
+    /// What each agent last took its machine for.
+    identities: BTreeMap<NodeId, Machine>,
 }
 
 impl Run {
@@ -44,6 +47,7 @@ impl Machines {
             has_token: true,
             is_mirror_congested: false,
             starts_ms: BTreeMap::new(),
+            identities: BTreeMap::new(),
         }
     }
 
@@ -78,9 +82,22 @@ impl Machines {
         if node == WITNESS {
             self.router = Router::new();
         }
+        self.identify(run, node);
         run.boot(node);
         if node == WITNESS {
             run.world.handle(node, Event::Service { name: run.name.clone(), seen: None });
+        }
+    }
+
+    /// Each machine draws a new MAC address when it boots, and keeps its IP address.
+    fn identify(&mut self, run: &mut Run, node: NodeId) {
+        let Some(host) = run.world.hosts.get_mut(&node) else { return };
+        let [.., high, low] = host.boots.to_be_bytes();
+        let interface =
+            Interface { mac: [2, 0, 0, 0, high, low], is_mac_random: true, address: Some(host.home) };
+        let before = self.identities.insert(node, interface.machine());
+        if before.is_some_and(|before| before != interface.machine()) {
+            host.moved = true;
         }
     }
 

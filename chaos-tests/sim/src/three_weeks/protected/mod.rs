@@ -33,7 +33,7 @@ use stead_proto::rules::Rule;
 use watch::Watch;
 
 /// Planted bugs by name: rules whose absence the runs must detect.
-pub const FLAWS: [(&str, Rule); 9] = [
+pub const FLAWS: [(&str, Rule); 10] = [
     ("no-late-copy", Rule::LateCopy),
     ("no-growing-wait", Rule::LateCopyWaits),
     ("no-full-disk", Rule::FullDisk),
@@ -43,6 +43,7 @@ pub const FLAWS: [(&str, Rule); 9] = [
     ("no-fresh-holder", Rule::FreshHolder),
     ("no-notice", Rule::Notice),
     ("no-home-again", Rule::HomeAgain),
+    ("no-same-machine", Rule::SameMachine),
 ];
 
 /// Each run has at least so many.
