@@ -10,7 +10,7 @@ use stead_test_attribute::needs;
 use crate::databases::{PROGRAM, run};
 
 /// A busy machine must not look like a mesh that does not answer.
-const PATIENT: &str = "--timeout 300s";
+pub(crate) const PATIENT: &str = "--timeout 300s";
 const SUM: &str = "select count(*), sum(number) from entries";
 
 #[needs(root, "pg_lsclusters", "restic")]

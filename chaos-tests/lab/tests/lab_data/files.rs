@@ -11,6 +11,7 @@ use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_test_attribute::needs;
 
+use crate::backups::PATIENT;
 use crate::databases::{PROGRAM, run};
 
 const UPLOADS: &str = "/run/database/uploads";
@@ -207,7 +208,19 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
 
         lab.write_password(2)?;
         lab.back_up(|spec| (spec.of, spec.proof.least) = (name.clone(), 3))?;
-        lab.until("c makes the backup", |lab| lab.stead("backup run shop --prove").map(Some)).map(drop)
+        lab.until("c makes the backup", |lab| lab.stead("backup run shop --prove").map(Some))?;
+
+        lab.until("c makes another one", |lab| lab.stead("backup run shop").map(Some))?;
+        let context = lab.mesh.directory.join("operator/mesh.toml");
+        let unsent = lab.with_restic(&format!(
+            "cd /run/backups
+             test $(restic --repo stead/shop/repository snapshots --tag set-aside | grep -c from=a) = 1
+             {PROGRAM} --context {} backup restore shop --set-aside a {PATIENT} --output - | tar --extract
+             sqlite3 shop.db.lost-* 'select group_concat(note) from entries'",
+            context.display()
+        ))?;
+        ensure!(unsent == "first,second,unsent", "the backup has {unsent}");
+        Ok(())
     });
 }
 

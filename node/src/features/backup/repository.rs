@@ -1,6 +1,6 @@
 //! This server's restic repository for one backup, and its copies outside the mesh.
 //!
-//! **Invariant.** Only a snapshot with the tag `complete`, `base` or `log` counts. It gets that tag after its source has
+//! **Invariant.** Only a snapshot with the tag `complete`, `base`, `log` or `set-aside` counts. It gets that tag after its source has
 //! confirmed the end, because restic also saves what it has read if the agent dies.
 
 use std::fs;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use stead_proto::features::backup::offsite::key_variables;
 use stead_proto::features::backup::spec::BackupSpec;
-use stead_proto::features::backup::{Archive, Piece, Snapshot};
+use stead_proto::features::backup::{Archive, Piece, SetAside, Snapshot};
 use stead_proto::features::database::Position;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
@@ -28,6 +28,7 @@ const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
 const BASE: &str = "base";
 const LOG: &str = "log";
+const SET_ASIDE: &str = "set-aside";
 /// The name of the only file in a base or a log.
 const PIECE_FILE: &str = "data.tar";
 /// Each night reads another random part, so all data is read within weeks.
@@ -55,6 +56,8 @@ pub struct Listing {
     /// The oldest first.
     pub complete: Vec<Snapshot>,
     pub archive: Archive,
+    /// The oldest first.
+    pub set_aside: Vec<SetAside>,
     /// The IDs of those that were interrupted.
     pub(super) partial: Vec<String>,
     /// How many stead did not make.
@@ -169,6 +172,13 @@ impl Repository {
         from: &str,
     ) -> Result<(), Error> {
         self.tag(writer, &format!("{COMPLETE},bytes={bytes},from={from},{AT}{unix_ms}")).await
+    }
+
+    /// Restic chooses the ID.
+    pub(super) async fn complete_set_aside(&self, writer: Program, archive: &SetAside) -> Result<(), Error> {
+        let SetAside { snapshot: Snapshot { unix_ms, bytes, from, .. }, notice_hash } = archive;
+        self.tag(writer, &format!("{SET_ASIDE},bytes={bytes},from={from},{AT}{unix_ms},notice={notice_hash}"))
+            .await
     }
 
     /// Restic chooses the ID.
@@ -330,13 +340,19 @@ fn make_directory(path: &Path) -> Result<(), Error> {
 fn parse_listing(json: &[u8]) -> Result<Listing, Error> {
     let mut listing = Listing::default();
     for listed in serde_json::from_slice::<Option<Vec<Listed>>>(json)?.unwrap_or_default() {
-        match (listed.as_complete(), listed.as_piece()) {
-            (Some(snapshot), _) => listing.complete.push(snapshot),
-            (None, Some(piece)) => listing.archive.0.push(piece),
-            (None, None) if listed.tag(PARTIAL) == Some("") => listing.partial.push(listed.short_id),
-            (None, None) => listing.foreign += 1,
+        if let Some(snapshot) = listed.as_complete() {
+            listing.complete.push(snapshot);
+        } else if let Some(piece) = listed.as_piece() {
+            listing.archive.0.push(piece);
+        } else if let Some(archive) = listed.as_set_aside() {
+            listing.set_aside.push(archive);
+        } else if listed.tag(PARTIAL) == Some("") {
+            listing.partial.push(listed.short_id);
+        } else {
+            listing.foreign += 1;
         }
     }
+    listing.set_aside.sort_by_key(|archive| archive.snapshot.unix_ms);
     listing.complete.sort_by_key(|snapshot| snapshot.unix_ms);
     listing.archive.0.sort_by_key(|piece| piece.unix_ms);
     Ok(listing)
@@ -344,7 +360,15 @@ fn parse_listing(json: &[u8]) -> Result<Listing, Error> {
 
 impl Listed {
     pub(super) fn as_complete(&self) -> Option<Snapshot> {
-        self.tag(COMPLETE).filter(|rest| rest.is_empty())?;
+        self.as_snapshot(COMPLETE)
+    }
+
+    fn as_set_aside(&self) -> Option<SetAside> {
+        Some(SetAside { snapshot: self.as_snapshot(SET_ASIDE)?, notice_hash: self.tag("notice=")?.into() })
+    }
+
+    fn as_snapshot(&self, kind: &str) -> Option<Snapshot> {
+        self.tag(kind).filter(|rest| rest.is_empty())?;
         Some(Snapshot {
             id: self.short_id.clone(),
             unix_ms: self.data_unix_ms()?,
@@ -472,6 +496,7 @@ mod tests {
             {"short_id": "a", "time": "1970-01-01T00:00:01Z", "tags": ["from=web1", "bytes=6", "complete"]},
             {"short_id": "f", "time": "", "tags": ["log", "end=2-9", "begin=1-5", "at=8", "bytes=3", "lineage=4"]},
             {"short_id": "g", "time": "", "tags": ["base", "begin=1-5", "at=7", "bytes=3", "lineage=4"]},
+            {"short_id": "h", "time": "", "tags": ["set-aside", "from=web1", "at=9", "bytes=3", "notice=5e"]},
             {"short_id": "c", "time": "1970-01-01T00:00:03Z", "tags": ["partial"]},
             {"short_id": "d", "time": "1970-01-01T00:00:04Z", "tags": ["partially"]},
             {"short_id": "e", "time": "1970-01-01T00:00:05Z"}
@@ -483,6 +508,8 @@ mod tests {
             .map(|snapshot| (snapshot.id.as_str(), snapshot.unix_ms, snapshot.bytes, snapshot.from.as_str()));
         assert_eq!(Vec::from_iter(complete), [("a", 1_000, 6, "web1"), ("b", 2_500, 7, "web2")]);
         assert_eq!(listing.archive.resume_at(4), Some(Position { timeline: 2, lsn: 9 }));
+        let snapshot = Snapshot { id: "h".into(), unix_ms: 9, bytes: 3, from: "web1".into() };
+        assert_eq!(listing.set_aside, [SetAside { snapshot, notice_hash: "5e".into() }]);
         assert_eq!((listing.partial, listing.foreign), (vec!["c".to_owned()], 2));
         assert_eq!(parse_listing(b"null").unwrap(), Listing::default());
     }

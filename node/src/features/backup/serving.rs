@@ -31,7 +31,7 @@ pub(super) async fn serve(source: Source, mut asked: mpsc::Receiver<Asked>) {
         let (state, me) = (source.context.state(), source.context.me);
         let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
         let (may_read, is_source) = match part {
-            Part::Data => (true, state.backup_sources(&backup, peer).contains(&me)),
+            Part::Data | Part::SetAside => (true, state.backup_sources(&backup, peer).contains(&me)),
             Part::Stored => (state.backups_proven_by(&backup, peer).contains(&me), true),
             Part::Description | Part::Code | Part::Images => {
                 (!state.site.backups.contains_key(&backup), state.has_release(me))

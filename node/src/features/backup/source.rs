@@ -19,7 +19,7 @@ use super::repository::Repository;
 use super::transfer::{Dump, Part};
 use crate::base::{clock, program::own_path};
 use crate::features::Context;
-use crate::features::files::Mirrors;
+use crate::features::files::{Mirrors, set_aside_command};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A server whose reports are missing at so many looks in a row is not waited for.
@@ -63,6 +63,7 @@ impl Source {
         let word = match part {
             Part::Data => return self.dump(backup, Fetch::Dump).await,
             Part::Stored => return stored(&state, backup).await,
+            Part::SetAside => return self.set_aside(&state, backup),
             Part::Description => "description",
             Part::Code => "code",
             Part::Images => "images",
@@ -97,6 +98,16 @@ impl Source {
             result = Box::pin(work) => result,
             () = Box::pin(lost) => Err(Error::SourceLost(self.context.state().name_of(node))),
         }
+    }
+
+    fn set_aside(&self, state: &State, backup: &Name) -> Result<Dump, Error> {
+        let of = state.site.backups.get(backup).map(|spec| &spec.of);
+        let Some((name, spec)) = of.and_then(|of| state.site.files.get_key_value(of)) else {
+            return Err(Error::Refused("the site no longer has this backup".into()));
+        };
+        let command = block_in_place(|| set_aside_command(&self.context.data_dir, &state.site, name, spec));
+        let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
+        Program::start(&mut command).map(Dump::of)
     }
 
     /// PostgreSQL sends no row of an unlogged table to a copy. Without a primary to ask, a dump that lacks those is better than none.

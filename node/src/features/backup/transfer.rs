@@ -56,6 +56,8 @@ pub(super) enum Part {
     Description,
     Code,
     Images,
+    /// The files that the source has set aside. It is asked only after its report has a notice about them.
+    SetAside,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -61,6 +61,7 @@ use messages::{Answer, Question};
 pub(crate) use mirror::archive::{Archive as MirrorArchive, Mirrors};
 pub(crate) use mirror::proof::UNPACK as UNPACK_MIRROR;
 use replica::Replica;
+pub(crate) use set_aside::set_aside_command;
 
 /// How often a thread that has ended is noticed.
 const TICK: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use stead_node::base::replace::{self, Replacement};
 use stead_node::features::backup::{Program, Recovery, Repository};
-use stead_proto::features::backup::{self, Archive};
+use stead_proto::features::backup::{self, Archive, SetAside};
 use stead_proto::features::database::spec::{DatabaseSpec, Engine};
 use stead_proto::id::Name;
 use stead_proto::site::Site;
@@ -33,7 +33,8 @@ The site itself is not changed.
 Examples:
   stead backup restore main --output main.sql
   stead backup restore main --snapshot 4f2a91c0 --output main.sql
-  stead backup restore main --at '2027-03-01 14:05' --output main.sql")]
+  stead backup restore main --at '2027-03-01 14:05' --output main.sql
+  stead backup restore uploads --set-aside web1 --output unsent.tar")]
 pub(crate) struct RestoreArgs {
     /// The backup's name in site.toml
     backup: Name,
@@ -43,6 +44,9 @@ pub(crate) struct RestoreArgs {
     /// Instead, the database as it was at this time; UTC unless it ends with an offset. Needs `point_in_time`
     #[arg(long, value_name = "TIME", conflicts_with = "snapshot", value_parser = moment)]
     at: Option<u64>,
+    /// Instead, the files that this server has set aside, such as changes that a takeover has lost
+    #[arg(long, value_name = "SERVER", conflicts_with_all = ["snapshot", "at"])]
+    set_aside: Option<Name>,
     /// A file that does not exist yet, or - for the standard output
     #[arg(long, value_name = "FILE")]
     output: PathBuf,
@@ -89,7 +93,10 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
             (snapshot, format!("database {} as it was at {}", spec.of, date(at)))
         }
         None => {
-            let snapshot = find(&listing.complete, args)?;
+            let snapshot = match &args.set_aside {
+                Some(server) => find_set_aside(&listing.set_aside, server, name)?,
+                None => find(&listing.complete, args)?,
+            };
             let failed = |error| {
                 Failure::Failed(format!("cannot restore snapshot {} to {file}: {error}", snapshot.id))
             };
@@ -149,6 +156,15 @@ fn find(all: &[backup::Snapshot], args: &RestoreArgs) -> Result<backup::Snapshot
         )
     };
     found.cloned().ok_or_else(|| Failure::Failed(missing()))
+}
+
+fn find_set_aside(all: &[SetAside], server: &Name, backup: &Name) -> Result<backup::Snapshot, Failure> {
+    let Some(newest) = all.iter().rfind(|archive| archive.snapshot.from == server.as_str()) else {
+        return Err(Failure::Failed(format!(
+            "this server has no files of {backup} that {server} has set aside. If `stead status` names some, `stead backup run {backup}` fetches them"
+        )));
+    };
+    Ok(newest.snapshot.clone())
 }
 
 /// Writes a dump of the database as it was `at` that time, and describes it.

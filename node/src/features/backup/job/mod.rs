@@ -7,12 +7,14 @@ mod archive;
 mod dump;
 mod others;
 mod room;
+mod set_aside;
 
 use std::time::{Duration, Instant};
 
 use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::features::backup::{
-    Archive, BackupSeen, BackupStep, Ledger, Obstacle, Run, Snapshot, expendable, has_shrunk, time_allowed_ms,
+    Archive, BackupSeen, BackupStep, Ledger, Obstacle, Run, SetAside, Snapshot, expendable, expired_archives,
+    has_shrunk, time_allowed_ms,
 };
 use stead_proto::id::Name;
 use stead_proto::mesh::Observation;
@@ -50,6 +52,7 @@ struct Book {
     ledger: Ledger,
     snapshots: Vec<Snapshot>,
     archive: Archive,
+    set_aside: Vec<SetAside>,
     restorable_unix_ms: Option<[u64; 2]>,
     step: BackupStep,
     step_bytes: u64,
@@ -170,9 +173,11 @@ impl Job {
         let Ok(snapshot) = dumped else { return };
         let (Snapshot { id, bytes, from, .. }, took_ms) = (&snapshot, begun.elapsed().as_millis());
         tracing::info!(event = %log_events::BACKUP_MADE, %backup, %id, bytes, %from, took_ms, "made a backup");
+        Box::pin(self.keep_set_aside(ledger)).await;
         (ledger.copy_failure, ledger.locations) = (None, self.spec.locations.clone());
         let below = format!("{backup}/{}", self.own_name());
         let mut ids = self.recent_pieces();
+        ids.extend(self.set_aside_ids());
         ids.push(snapshot.id.clone());
         for location in &self.spec.locations {
             if let Err(error) =
@@ -209,16 +214,12 @@ impl Job {
         self.list(ledger).await.map(drop)
     }
 
-    /// The IDs of the partial snapshots, and of the bases and logs that are no longer wanted.
+    /// The IDs of the partial snapshots, and of the bases, logs and files set aside that are no longer wanted.
     async fn expired(&self, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
         let mut ids = self.list(ledger).await?;
-        ids.extend(
-            self.book
-                .borrow()
-                .archive
-                .expired(&self.spec, clock::unix_ms())
-                .map(|snapshot| snapshot.id.clone()),
-        );
+        let Book { snapshots, archive, set_aside, .. } = &*self.book.borrow();
+        ids.extend(archive.expired(&self.spec, clock::unix_ms()).map(|piece| piece.id.clone()));
+        ids.extend(expired_archives(set_aside, snapshots).into_iter().map(|snapshot| snapshot.id.clone()));
         Ok(ids)
     }
 
@@ -279,7 +280,9 @@ impl Job {
         self.shared.catalog.send_modify(|all| drop(all.insert(self.name.clone(), listing.complete.clone())));
         self.book.send_modify(|book| {
             book.restorable_unix_ms = listing.archive.restorable();
-            (book.snapshots, book.archive) = (listing.complete, listing.archive);
+            book.snapshots = listing.complete;
+            book.archive = listing.archive;
+            book.set_aside = listing.set_aside;
         });
         Ok(listing.partial)
     }

@@ -59,6 +59,7 @@ impl Job {
         let staying = snapshots.iter().filter(|snapshot| !spare.contains(snapshot));
         let mut staying = ids_of(staying);
         staying.extend(archive.0.iter().skip(archive.spare().len()).map(|piece| piece.id.clone()));
+        staying.extend(self.set_aside_ids());
         if self.repository.bytes_beyond(&staying).await? < GAIN_BYTES_MIN {
             return Ok(false);
         }

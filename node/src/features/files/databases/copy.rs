@@ -26,8 +26,6 @@ use crate::features::files::tree::modified_unix_ms;
 
 const VERSIONS: &str = "versions.json";
 const LASTING_ROWS: &str = "lasting-rows.json";
-/// Follows the database's name.
-const LOST: &str = ".lost-";
 /// A check of integrity is followed by so many times its length without one, unless the file is replaced.
 const PAUSE_PER_CHECK: u32 = 10;
 /// Rows are counted this often at least, so that each server knows which of them stay.
@@ -305,7 +303,7 @@ impl LocalCopy {
             let is_stray = origin == Origin::Stray && !version.lacks_changes_of(self.version(), Live::Same);
             let mark =
                 if is_stray { "stray".into() } else { format!("{:08x}", u32::from_be_bytes([a, b, c, d])) };
-            let name = format!("{}{LOST}{mark}", self.database.name);
+            let name = self.database.name_set_aside(&mark);
             current.file.sync_all()?;
             self.database.tree.link(&self.database.beside(which), &name)?;
             kept = Some(name);
@@ -341,7 +339,7 @@ impl LocalCopy {
     /// The name of the newest database that was set aside.
     pub(super) fn lost(&self) -> Option<(String, Metadata)> {
         let tree = &self.database.tree;
-        let names = tree.names_that_begin(&format!("{}{LOST}", self.database.name));
+        let names = self.database.names_set_aside();
         let files = names.into_iter().filter_map(|name| Some((tree.about_own(&name)?, name)));
         files.max_by_key(|(found, _)| modified_unix_ms(found)).map(|(found, name)| (name, found))
     }

@@ -10,6 +10,7 @@ use stead_proto::features::files::RESERVED;
 use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::features::jobs::spec::JobTarget;
 use stead_proto::site::Site;
+use tokio::process::Command;
 use tokio::runtime::Runtime;
 
 use super::redis::{self, Redis};
@@ -17,6 +18,8 @@ use super::shell::Connection;
 use super::snapshot::Look;
 use super::sqlite::Sqlite;
 use crate::features::files::redis::settings::LOG_DIRECTORY;
+use crate::features::files::sandbox::Purpose;
+use crate::features::files::set_aside::TAR_ARGUMENTS;
 use crate::features::files::tree::{Tree, Unusable};
 
 /// A backup of an outdated snapshot would pass for a current one. The application could put a link in its place.
@@ -84,6 +87,15 @@ impl Database {
         format!("{RESERVED}{}.{ending}", self.name)
     }
 
+    /// The name under which changes that no other server has are set aside.
+    pub(super) fn name_set_aside(&self, mark: &str) -> String {
+        format!("{}.lost-{mark}", self.name)
+    }
+
+    pub(super) fn names_set_aside(&self) -> Vec<String> {
+        self.tree.names_that_begin(&self.name_set_aside(""))
+    }
+
     /// What tells it from another database in its place: an inode, and its time of birth in Unix nanoseconds if the file system has that.
     pub(super) fn identity(&self) -> Option<(u64, u64)> {
         let found = match &self.engine {
@@ -138,6 +150,15 @@ pub(in crate::features::files) fn archive_script(spec: &FilesSpec) -> String {
     } else {
         ["name=", redis::NAME, CHECK_SNAPSHOT, r#"cat "$file""#].concat()
     }
+}
+
+/// A command that prints the databases that were set aside as a tar archive.
+pub(in crate::features::files) fn set_aside_command(site: &Site, spec: &FilesSpec) -> io::Result<Command> {
+    let unusable = |why| io::Error::other(format!("{} {why}", spec.directory()));
+    let database = Database::open(site, spec).map_err(unusable)?;
+    let mut tar = database.tree.command("tar", Purpose::Archive)?;
+    tar.args(TAR_ARGUMENTS).args(database.names_set_aside());
+    Ok(tar)
 }
 
 #[cfg(test)]

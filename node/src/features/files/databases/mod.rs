@@ -45,8 +45,8 @@ use super::set_aside;
 use crate::base::clock;
 pub(crate) use contents::FIRST_DAMAGE;
 use copy::LocalCopy;
-pub(super) use database::archive_script;
 use database::{Database, Engine};
+pub(super) use database::{archive_script, set_aside_command};
 pub(super) use transfer::Offer;
 use transfer::Unit;
 

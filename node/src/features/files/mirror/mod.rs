@@ -35,6 +35,7 @@ mod spool;
 mod staging;
 mod take;
 mod tar_stream;
+mod tenure;
 #[cfg(test)]
 mod tests;
 
@@ -68,6 +69,8 @@ pub(super) use offer::Offer;
 use peers::Peers;
 use scanner::Scanner;
 use take::{Cause, Outcome, Target};
+pub(super) use take::{deleted_directory, lost_directory};
+use tenure::Tenure;
 
 /// A snapshot is followed by a pause so many times as long.
 const PAUSE_PER_WORK: u32 = 4;
@@ -104,8 +107,7 @@ struct Mirroring<'a> {
     growth: Option<(Instant, Growth)>,
     /// Whether the log has named another holder since the jobs last began here.
     has_seen_other_holder: bool,
-    /// From then on, no other server has written. The jobs may start much later, as after the wait for a late copy.
-    lease_since: Option<Instant>,
+    tenure: Tenure,
     /// The last one by this server, until all other servers have answered again.
     takeover: Option<Takeover>,
     inspection: Inspection<'a>,
@@ -211,7 +213,7 @@ impl<'a> Mirroring<'a> {
             whole_at: None,
             growth: None,
             has_seen_other_holder: false,
-            lease_since: None,
+            tenure: Tenure::new(job.orders.held.clone(), job.spec.writer().cloned()),
             takeover: None,
             inspection: Inspection::new(&job.spec, home),
             accounts: Accounts::default(),
@@ -275,7 +277,7 @@ impl<'a> Mirroring<'a> {
         if std::mem::replace(&mut self.role, role) != role {
             (self.role_since, self.catch_up_until) = (Instant::now(), Instant::now() + CATCH_UP_WITHIN);
         }
-        self.lease_since = self.job.has_lease().then(|| self.lease_since.unwrap_or_else(Instant::now));
+        self.tenure.update(Instant::now());
         if self.job.renew(&mut self.sending) {
             self.copy.scanner.iter_mut().for_each(Scanner::walk_soon);
             self.sending.iter_mut().for_each(|sending| sending.set_last_change(self.changed_at));
@@ -357,7 +359,8 @@ impl<'a> Mirroring<'a> {
         let switched_unix_ms = record.switched_unix_ms.max(record.shared_unix_ms);
         self.note_copy();
         if let Some(current_at) = self.peers.current_at {
-            let written_until = self.lease_since.map_or(self.role_since, |since| since.min(self.role_since));
+            let written_until =
+                self.tenure.since().map_or(self.role_since, |since| since.min(self.role_since));
             return Some(written_until.saturating_duration_since(current_at));
         }
         // After a reboot of all servers, the former holder itself finds out whether it has more.

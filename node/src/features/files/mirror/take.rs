@@ -74,12 +74,12 @@ impl Cause {
 }
 
 /// Where the changes are that visitors have made only here.
-pub(super) fn lost_directory(home: &Path) -> PathBuf {
+pub(in crate::features::files) fn lost_directory(home: &Path) -> PathBuf {
     home.join("lost")
 }
 
 /// Where the files of a mass deletion are, if no operator has decided about it in time.
-pub(super) fn deleted_directory(home: &Path) -> PathBuf {
+pub(in crate::features::files) fn deleted_directory(home: &Path) -> PathBuf {
     home.join("deleted")
 }
 
