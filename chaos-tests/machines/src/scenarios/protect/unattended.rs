@@ -23,8 +23,8 @@ const WHOLE_WITHIN_SECONDS: u64 = 600;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// A fault lasts for so long at least, so that the mesh notices it.
 const LASTS: Duration = Duration::from_secs(8);
-/// After this time without one voter, the holder votes alone, unless that voter is the witness.
-const VOTES_CHANGE_WITHIN: Duration = Duration::from_secs(50);
+/// Longer than the time after which a lost standby loses its vote. The witness must keep its own.
+const WITNESS_IS_AWAY: Duration = Duration::from_secs(50);
 
 const CUT_OFF: &str = "ip saddr 10.90.0.0/16 drop; ip daddr 10.90.0.0/16 drop";
 const CUT_DATABASE: &str = "udp sport 7834 drop; udp dport 7834 drop";
@@ -89,6 +89,8 @@ struct Absence<'a> {
 pub(crate) fn play(world: &mut World) -> anyhow::Result<()> {
     let mut scene = Scene::boot(world, &cases::COMPOSE_BLOG)?;
     scene.laptop.enter(PROTECT)?;
+    // The site may end on the standby, where `stead away` would name the lab's own packages.
+    world.machine("web2")?.shell()?.run("rm -r /srv/packages")?;
     scene.laptop.edit_site("home = \"web1\"", "home = \"web1\"\nhome_after = \"10s\"")?;
     scene.laptop.enter("stead apply site.toml --yes")?;
     scene.visitor = Visitor::with_habit(&scene.laptop, scene.case.site, Habit::Impatient);
@@ -162,13 +164,13 @@ impl Absence<'_> {
             }
             Fault::WitnessAndHolder => {
                 self.machine(Role::Witness)?.lose_power()?;
-                sleep(VOTES_CHANGE_WITHIN);
+                sleep(WITNESS_IS_AWAY);
                 self.machine(Role::Holder)?.lose_power()?;
                 self.machine(Role::Witness)?.boot()
             }
             Fault::StandbyAndWitness => {
                 self.machine(Role::Standby)?.lose_power()?;
-                sleep(VOTES_CHANGE_WITHIN);
+                self.scene.laptop.wait_for_status("/voters", "1")?;
                 self.machine(Role::Witness)?.lose_power()
             }
         }
