@@ -13,6 +13,7 @@ use super::Root;
 const JOBS_MAX: usize = 32;
 const SCRIPTS_MAX: usize = 1_000;
 const FILE_BYTES_MAX: u64 = 64 << 10;
+const PACKAGES: &str = "/var/lib/dpkg/status";
 const CRON_DIRECTORIES: [&str; 7] = [
     "/etc/cron.d",
     "/var/spool/cron",
@@ -22,6 +23,24 @@ const CRON_DIRECTORIES: [&str; 7] = [
     "/etc/cron.weekly",
     "/etc/cron.monthly",
 ];
+
+/// A crontab of the operator's, or the system's own.
+pub(crate) struct Crontab {
+    pub(crate) path: String,
+    pub(crate) text: String,
+}
+
+/// Those of packages look after the server itself, and are left out.
+pub(crate) fn own_crontabs(root: &Root) -> Vec<Crontab> {
+    let packages = fs::read_to_string(root.join(PACKAGES)).unwrap_or_default();
+    let mut crontabs = Vec::new();
+    for path in cron_files(root) {
+        if is_crontab(&path) && !is_packaged(&packages, &path) {
+            crontabs.push(Crontab { text: root.text(&path, FILE_BYTES_MAX), path });
+        }
+    }
+    crontabs
+}
 
 /// A name for each that is neither a job of the site nor wholly wrapped in `stead if-holder`. Those of packages look after the server
 /// itself, and are left out.
@@ -33,13 +52,13 @@ pub(super) fn find(root: &Root) -> Vec<String> {
         let is_job = root.join(format!("etc/systemd/system.control/{name}.d/stead.conf")).exists();
         (is_own && !is_job).then_some(name)
     });
-    let packaged = fs::read_to_string(root.join("var/lib/dpkg/status")).unwrap_or_default();
+    let packages = fs::read_to_string(root.join(PACKAGES)).unwrap_or_default();
     let crontabs = cron_files(root).into_iter().filter_map(|path| {
-        let is_packaged = packaged.contains(&format!(" {path} ")) && path != SYSTEM_CRONTAB;
+        let is_packaged = is_packaged(&packages, &path);
         let text = root.text(&path, FILE_BYTES_MAX);
         if !is_crontab(&path) {
             // Without dpkg, nothing tells whose script it is.
-            return (!is_packaged && !packaged.is_empty() && !text.contains("if-holder")).then_some(path);
+            return (!is_packaged && !packages.is_empty() && !text.contains("if-holder")).then_some(path);
         }
         let own_lines =
             text.lines().filter(|line| !(line.contains("run-parts") && line.contains("/etc/cron.")));
@@ -63,6 +82,11 @@ pub(crate) fn foreign_code_of_root(root: &Root, is_foreign: impl Fn(&Path) -> bo
         unread.extend(named.into_iter().filter(|code| seen.insert(code.clone())));
     }
     None
+}
+
+/// Operators add their own lines to the system's crontab.
+fn is_packaged(packages: &str, path: &str) -> bool {
+    packages.contains(&format!(" {path} ")) && path != SYSTEM_CRONTAB
 }
 
 /// run-parts(8) skips a name with a dot.

@@ -1,10 +1,10 @@
-//! Reads the lines of a crontab: who runs each, and whether all of it runs only on the holder.
+//! Reads the lines of a crontab: when each is due, who runs it, and whether all of it runs only on the holder.
 //!
 //! cron gives the line to a shell. `stead if-holder` guards one command of it, and exits with 0 elsewhere. So the shell still runs what
 //! follows `&&` there, and still empties the file after `>`.
 
 use super::shell::Script;
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
 /// If this is a job, no line needs a guard.
 pub const UNIT: &str = "cron.service";
@@ -14,6 +14,7 @@ pub const PARTLY_GUARDED: &str = " (partly guarded)";
 /// How to write a line, for every message that advises it.
 pub const GUARDED_FORM: &str =
     "`/usr/local/bin/stead if-holder -- sh -c '…'`, with the whole command inside the quotes";
+const TIME_FIELDS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guard {
@@ -39,6 +40,26 @@ pub fn guard_of(line: &str) -> Option<Guard> {
     })
 }
 
+/// The five fields that say when a line is due, with single spaces. `None` if it is no job, or runs only at boot.
+#[must_use]
+pub fn schedule_of(line: &str) -> Option<String> {
+    let line = line.trim();
+    if !is_job(line) {
+        return None;
+    }
+    let fields = Vec::from_iter(line.split_whitespace().take(TIME_FIELDS));
+    let schedule = match *fields.first()? {
+        "@reboot" => return None,
+        "@yearly" | "@annually" => "0 0 1 1 *".into(),
+        "@monthly" => "0 0 1 * *".into(),
+        "@weekly" => "0 0 * * 0".into(),
+        "@daily" | "@midnight" => "0 0 * * *".into(),
+        "@hourly" => "0 * * * *".into(),
+        _ => fields.join(" "),
+    };
+    Some(schedule)
+}
+
 /// cron's other files are scripts.
 #[must_use]
 pub fn is_crontab(path: &str) -> bool {
@@ -52,7 +73,7 @@ pub(super) fn part_for_root(path: &str, line: &str) -> Option<String> {
         let (name, value) = rest.split_once('=')?;
         return Some(format!("{}='{}'", name.trim(), value.trim().trim_matches(['"', '\''])));
     }
-    let time_fields = if rest.starts_with('@') { 1 } else { 5 };
+    let time_fields = if rest.starts_with('@') { 1 } else { TIME_FIELDS };
     for _ in 0..time_fields {
         rest = rest.split_once([' ', '\t'])?.1.trim_start();
     }

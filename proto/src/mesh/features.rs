@@ -130,6 +130,8 @@ pub enum Observation {
     FailedInMove(BTreeMap<Name, String>),
     /// See [`UpkeepSeen::login_unix_ms`].
     Login(u64),
+    /// See [`UpkeepSeen::skipped_cron`].
+    SkippedCron(Option<String>),
 }
 
 /// The features' parts in the core.
@@ -312,6 +314,10 @@ impl Mesh {
             }
             Observation::Login(unix_ms) => {
                 features.upkeep.login_unix_ms = Some(unix_ms);
+                Reaction::REPORT
+            }
+            Observation::SkippedCron(notice) => {
+                features.upkeep.skipped_cron = notice;
                 Reaction::REPORT
             }
             Observation::Sent { name, begun, result } => {

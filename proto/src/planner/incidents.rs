@@ -4,8 +4,8 @@ use super::{alarms, digests, error_pages, host_keys, routing};
 use crate::codec;
 use crate::command::Command;
 use crate::features::{
-    access, backup, certificates, configuration, database, files, firewall, forwarding, integrity, locks,
-    pages, rebuild, release,
+    access, backup, certificates, configuration, database, files, firewall, forwarding, integrity, jobs,
+    locks, pages, rebuild, release,
 };
 use crate::id::{Name, NodeId};
 use crate::incident::{Ends, Incident, IncidentKind, Line, Lines};
@@ -50,6 +50,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(database::planner::current(state, inventory));
     current.extend(backup::planner::current(state, inventory));
     current.extend(files::planner::current(state, inventory));
+    current.extend(jobs::planner::current(state, inventory));
     current.extend(rebuild::planner::current(state, inventory));
     current.extend(locks::planner::current(state, inventory));
     current.extend(configuration::planner::current(state, inventory));
@@ -180,6 +181,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Voters
         | IncidentKind::Roster
         | IncidentKind::Recovery
+        | IncidentKind::CronSkipped
         | IncidentKind::OrderRefused(_) => None,
         IncidentKind::HostKey(_) | IncidentKind::LockedOut(_) if state.site.watch.ssh_port == 0 => {
             Some(IncidentText::SshUnwatched)

@@ -33,6 +33,9 @@ pub struct UpkeepSeen {
     /// The last login with an operator's key. It is looked for only while an incident has no answer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub login_unix_ms: Option<u64>,
+    /// The runs of cron that were due during a recent move to this node. The text follows the node's name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skipped_cron: Option<String>,
 }
 
 /// A move that would have lost data.

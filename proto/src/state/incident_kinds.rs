@@ -160,7 +160,7 @@ incident_kinds! {
         title: "database {name} is down",
         urgency: Outage, lines: First, ends: WithProblem,
         meaning: "a database's primary does not serve, and no copy has all commits",
-        remedy: "nothing: [a late copy](databases.md#a-late-copy) takes over. To lose no commit, bring that server back before then",
+        remedy: "bring that server back. Otherwise [a late copy](databases.md#a-late-copy) takes over, unless you have turned that off: then [promote one by hand](databases.md#promote-a-copy-by-hand)",
     }
     Backup(name: Name) = "backup" {
         title: "backup {name} needs attention",
@@ -281,5 +281,11 @@ incident_kinds! {
         urgency: Outage, lines: First, ends: WithProblem,
         meaning: "a database's primary is lost, and [a copy that lacks its last commits](databases.md#a-late-copy) replaces it after a wait",
         remedy: "nothing, or bring the primary back. To keep the site down until then: `stead database wait main`",
+    }
+    CronSkipped = "cron-skipped" {
+        title: "a run of cron fell into a move",
+        urgency: Normal, lines: Each, ends: AtOnce,
+        meaning: "a line of a crontab was [due while the site moved](jobs.md#cron), so it has probably run on no server",
+        remedy: "run its command on the holder, if it cannot wait until it is due again",
     }
 }

@@ -88,7 +88,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 46] {
+fn matters() -> [(&'static str, IncidentKind); 47] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -136,6 +136,7 @@ fn matters() -> [(&'static str, IncidentKind); 46] {
         Standstill(name("up"));
         FilesLost(name("up"));
         LateCopy(name("main"));
+        CronSkipped;
     )
 }
 

@@ -1,4 +1,4 @@
-//! Samples of silences, late copies, and notices of what was set aside.
+//! Samples of silences, late copies, and notices.
 
 use stead_proto::features::absence::{Absence, Answered, Silence};
 use stead_proto::features::database::{LateCopies, PrimaryLoss};
@@ -17,6 +17,8 @@ pub(crate) fn add(samples: &mut Samples) {
     late_copies(samples);
     let seen = FilesSeen { set_aside: Some("has set aside 2 files".into()), ..FilesSeen::default() };
     samples.add("files::FilesSeen::set_aside", seen, LIMIT);
+    let seen = UpkeepSeen { skipped_cron: Some("line 3 was due".into()), ..UpkeepSeen::default() };
+    samples.add("upkeep::UpkeepSeen::skipped_cron", seen, LIMIT);
 }
 
 fn silences(samples: &mut Samples) {

@@ -97,6 +97,35 @@ fn the_successor_of_a_silent_holder_waits_the_whole_time() {
 }
 
 #[test]
+fn the_successor_knows_for_how_long_cron_has_run_nowhere() {
+    let (mut world, holder, successor) = running();
+    let gap_on = |world: &World, node| world.nodes[&node].decided.jobs[&www()].cron_gap;
+    run_until(&mut world, 2_000, None, |_| false);
+    assert_eq!([gap_on(&world, holder), gap_on(&world, successor)], [None; 2], "nothing has moved");
+
+    world.crash(holder);
+    let waited_ms = run_until(&mut world, 30_000, None, |world| runs(world, successor));
+    run_until(&mut world, 2_000, None, |_| false);
+    let gap = gap_on(&world, successor).unwrap();
+    assert!((waited_ms..waited_ms + 2_000).contains(&gap.to.since(gap.from).as_ms()), "{waited_ms}: {gap:?}");
+
+    run_until(&mut world, 10_000, None, |_| false);
+    assert_eq!(gap_on(&world, successor), Some(gap), "the last report of the lost holder counts once");
+}
+
+#[test]
+fn a_skipped_run_of_cron_is_recorded_once_and_leaves_no_incident_open() {
+    let (mut world, holder, _) = running();
+    world.handle(holder, Observation::SkippedCron(Some("has skipped line 3".into())).into());
+    run_until(&mut world, 20_000, None, |_| false);
+    let state = state(&world);
+    let skipped = Vec::from_iter(state.incidents.iter().filter(|it| it.matter == IncidentKind::CronSkipped));
+    let [incident] = skipped[..] else { panic!("{skipped:?}") };
+    assert!(incident.closed_unix_ms.is_some());
+    assert!(incident.lines[0].to_string().ends_with(" has skipped line 3"), "{incident:?}");
+}
+
+#[test]
 fn a_report_from_before_the_lease_proves_nothing() {
     let (mut world, holder, successor) = running();
     let third = others(&world, holder)[1];

@@ -15,6 +15,7 @@ mod order;
 mod pause;
 mod place;
 mod programs;
+mod skipped_cron;
 mod start_once;
 mod stop_timeouts;
 mod stopped;
@@ -78,7 +79,8 @@ pub(crate) async fn run(
     place::set_root_of_agent(&root);
     // systemd and Docker may be slow, and must not delay a permit.
     tokio::join!(
-        place_permits(context.clone(), &root, orders, &sender, &changes),
+        place_permits(context.clone(), &root, orders.clone(), &sender, &changes),
+        skipped_cron::watch(context.clone(), orders),
         stopped::watch(context.clone(), &root),
         keep_jobs(context, &root, placed)
     );

@@ -406,6 +406,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 23, to: "IncidentText", name: "LateCopyUnneeded" },
     Added { version: 23, to: "IncidentText", name: "LateCopyPromoted" },
     Added { version: 23, to: "Reason", name: "NoLateCopy" },
+    Added { version: 23, to: "UpkeepSeen", name: "skipped_cron" },
+    Added { version: 23, to: "IncidentKind", name: "CronSkipped" },
 ];
 
 /// Whether an added field has its default value and can be omitted.

@@ -5,8 +5,10 @@
 //!
 //! **Invariant.** The jobs of two servers never overlap, unless a whole server is paused. [`permits`] has the proof.
 
+mod cron_gap;
 pub(crate) mod observed;
 pub mod permits;
+pub(crate) mod planner;
 pub mod spec;
 pub mod starts;
 mod state;
@@ -29,6 +31,15 @@ pub enum LeaseEnd {
     Moves(Instant),
     /// It counts in any case, and so thaws the jobs.
     Is(Instant),
+}
+
+/// The time in a move during which cron ran on no server, by this server's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CronGap {
+    /// When another server last said that it runs cron.
+    pub from: Instant,
+    /// When this one first did.
+    pub to: Instant,
 }
 
 /// What a server has found after it has carried out an [`permits::Order`] for one endpoint.

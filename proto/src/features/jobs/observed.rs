@@ -1,5 +1,6 @@
 //! The jobs in the core: what their permits depend on, and the health of a service that need not run.
 
+use super::cron_gap::CronWatch;
 use super::permits::{Order, OtherJobs, Permit, Permits, Role};
 use super::spec::JobTarget;
 use super::{JobsSeen, SINCE};
@@ -64,6 +65,7 @@ struct EndpointJobs {
     failed: BTreeMap<Name, (Instant, String)>,
     /// When no other server last served the endpoint with healthy services.
     unserved_at: Instant,
+    cron: CronWatch,
 }
 
 impl OwnJobs {
@@ -94,7 +96,9 @@ impl OwnJobs {
                 None if is_expected(context, now, name) => Role::Expected,
                 Some(_) | None => Role::Standby,
             };
-            orders.insert(name.clone(), jobs.permits.decide(now, role));
+            let mut order = jobs.permits.decide(now, role);
+            order.cron_gap = jobs.cron.run(context, now, name, order.permit);
+            orders.insert(name.clone(), order);
         }
         (orders != self.orders).then(|| {
             self.orders.clone_from(&orders);
@@ -215,6 +219,7 @@ impl EndpointJobs {
             freezes: false,
             failed: BTreeMap::new(),
             unserved_at: Instant::ZERO,
+            cron: CronWatch::new(),
         }
     }
 

@@ -13,7 +13,7 @@
 //!
 //! A Redis whose files are copied is the exception: it is asked to stop, and left to save. It accepts no command meanwhile.
 
-use super::JobsSeen;
+use super::{CronGap, JobsSeen};
 use crate::rules::{Rule, Rules};
 use crate::time::{Instant, Span};
 
@@ -49,6 +49,8 @@ pub struct Order {
     /// Rises whenever the kind of permit changes.
     pub serial: u64,
     pub permit: Permit,
+    /// That of the last move to this server.
+    pub cron_gap: Option<CronGap>,
 }
 
 /// What a holder knows of the jobs on another server.
@@ -106,7 +108,7 @@ impl OtherJobs {
 impl Permits {
     #[must_use]
     pub const fn new(rules: Rules) -> Self {
-        let order = Order { serial: 0, permit: Permit::Wait };
+        let order = Order { serial: 0, permit: Permit::Wait, cron_gap: None };
         Self { rules, order, last: None, may_inherit: true, idle_after: None, alone_at: None }
     }
 
@@ -133,7 +135,7 @@ impl Permits {
             Permit::Wait => {}
         }
         let is_new = core::mem::discriminant(&permit) != core::mem::discriminant(&self.order.permit);
-        self.order = Order { serial: self.order.serial + u64::from(is_new), permit };
+        self.order = Order { serial: self.order.serial + u64::from(is_new), permit, cron_gap: None };
         self.order
     }
 

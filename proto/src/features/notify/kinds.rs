@@ -15,6 +15,7 @@ pub(super) const fn is_part(kind: &IncidentKind) -> bool {
                 | IncidentKind::Standstill(_)
                 | IncidentKind::Backup(_)
                 | IncidentKind::Rehearsal(_)
+                | IncidentKind::CronSkipped
         )
 }
 

@@ -94,6 +94,7 @@ pub(super) fn of_story(story: &Story<'_>) -> Message {
         .filter(is_news)
         .any(|one| one.incident.lines.iter().any(|line| is_loss(line.remark.as_ref())));
     let is_late_copy_due = story.open().any(|incident| matches!(incident.matter, IncidentKind::LateCopy(_)));
+    let has_skipped_cron = due.iter().any(|one| one.incident.matter == IncidentKind::CronSkipped);
     let act = if is_late_copy_due {
         "decide whether the late copy below may take over. If you do nothing, it does.".into()
     } else if is_down && !deeds.is_empty() && !has_lost {
@@ -103,6 +104,8 @@ pub(super) fn of_story(story: &Story<'_>) -> Message {
         "act now. `stead status` says what to do.".into()
     } else if has_lost {
         "check your data: the last commits may be lost.".into()
+    } else if open.is_empty() && has_skipped_cron {
+        "run the line of cron below by hand, if it cannot wait until it is due again.".into()
     } else if open.is_empty() {
         "nothing to do.".into()
     } else {
