@@ -82,15 +82,14 @@ fn a_statement_on_the_copy_is_undone_unless_it_changes_data_and_never_stops_the_
         play(lab, &checker, &[Fault::CopyIsMaintained], Second::After(Duration::ZERO))?;
         checker.finish(lab)?;
 
-        let [primary, copy] = lab.until_protected()?;
+        let [_, copy] = lab.until_protected()?;
         lab.sql(copy, "create table precious (n int)")?;
-        lab.until_status_says("was promoted by hand or written to")?;
-        lab.until("the copy is not synchronous", |lab| Ok(lab.record()?.1.synced.is_empty().then_some(())))?;
-        // The agent may restart it too, which ends this job.
-        lab.server(primary)?.shell_as("root", "/run/bin/systemctl restart || true")?;
+        let kept = "ls \"$PGDATA\".stead/replaced-*/*/precious.frm";
+        lab.until("the copy's data is set aside", |lab| lab.server(copy)?.shell_as("root", kept).map(Some))?;
         let write = format!("mariadb {MARIADB_APPLICATION} -e 'insert into entries values (9, 1)'");
-        lab.until("the primary writes again", |lab| lab.server(2)?.shell(&write).map(Some))?;
-        lab.sql(copy, "select * from precious")?;
+        lab.until("the primary writes", |lab| lab.server(2)?.shell(&write).map(Some))?;
+        let [primary, _] = lab.until_protected()?;
+        ensure!(lab.sql(copy, "select * from precious").is_err(), "the new copy differs from the primary");
 
         let direct = "exec mariadb --user=shop --password=secret -e 'do sleep(90)' 2> /dev/null";
         let mut session = lab.server(primary)?.command(direct)?.spawn()?;

@@ -30,6 +30,7 @@ mod scripts;
 #[cfg(test)]
 mod seeded;
 mod set_aside;
+mod set_aside_archive;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -61,7 +62,7 @@ use messages::{Answer, Question};
 pub(crate) use mirror::archive::{Archive as MirrorArchive, Mirrors};
 pub(crate) use mirror::proof::UNPACK as UNPACK_MIRROR;
 use replica::Replica;
-pub(crate) use set_aside::set_aside_command;
+pub(crate) use set_aside_archive::set_aside_command;
 
 /// How often a thread that has ended is noticed.
 const TICK: Duration = Duration::from_secs(1);
