@@ -5,8 +5,10 @@ use std::time::Duration;
 use stead_proto::codec;
 use stead_proto::features::backup::{Fetch, newest};
 use stead_proto::features::database::spec::DatabaseSpec;
+use stead_proto::features::files::spec::FilesSpec;
 use stead_proto::features::files::standstill::{Age, Standstill};
 use stead_proto::id::{Name, NodeId};
+use stead_proto::site::Site;
 use stead_proto::state::State;
 use tokio::process::Command;
 use tokio::task::block_in_place;
@@ -45,9 +47,7 @@ impl Source {
             let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
             return Ok(Dump::Database(Marked::new(Program::start(&mut command)?)));
         }
-        let Some((name, spec)) = of.and_then(|of| site.files.get_key_value(of)) else {
-            return Err(Error::Refused("the site no longer has this backup".into()));
-        };
+        let (name, spec) = files_of(site, backup)?;
         if spec.mirror().is_some() {
             let archive = self.mirrors.archive(name).map_err(|error| Error::Refused(error.to_string()))?;
             return Ok(Dump::Mirror(archive));
@@ -101,10 +101,7 @@ impl Source {
     }
 
     fn set_aside(&self, state: &State, backup: &Name) -> Result<Dump, Error> {
-        let of = state.site.backups.get(backup).map(|spec| &spec.of);
-        let Some((name, spec)) = of.and_then(|of| state.site.files.get_key_value(of)) else {
-            return Err(Error::Refused("the site no longer has this backup".into()));
-        };
+        let (name, spec) = files_of(&state.site, backup)?;
         let command = block_in_place(|| set_aside_command(&self.context.data_dir, &state.site, name, spec));
         let mut command = command.map_err(|error| Error::Refused(error.to_string()))?;
         Program::start(&mut command).map(Dump::of)
@@ -139,6 +136,12 @@ impl Source {
             }
         }
     }
+}
+
+/// The section of files that a backup is made of.
+fn files_of<'s>(site: &'s Site, backup: &Name) -> Result<(&'s Name, &'s FilesSpec), Error> {
+    let files = site.backups.get(backup).and_then(|spec| site.files.get_key_value(&spec.of));
+    files.ok_or_else(|| Error::Refused("the site no longer has this backup".into()))
 }
 
 async fn stored(state: &State, backup: &Name) -> Result<Dump, Error> {

@@ -41,6 +41,9 @@ pub struct Ledger {
     pub locations: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub others: Vec<OtherProof>,
+    /// It names the server that has set the files aside.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set_aside_failure: Option<String>,
 }
 
 /// The last restore of a snapshot from a server that proves none itself.
@@ -83,9 +86,8 @@ impl Ledger {
 
     /// Makes a run due if a location is new, or if the last run failed: new settings may have mended the cause.
     pub fn retry(&mut self, spec: &BackupSpec) {
-        let has_failed =
-            self.dump_failure.is_some() || self.copy_failure.is_some() || self.check_failure.is_some();
-        if has_failed || self.new_location(spec).is_some() {
+        let failures = [&self.dump_failure, &self.copy_failure, &self.check_failure, &self.set_aside_failure];
+        if failures.into_iter().any(Option::is_some) || self.new_location(spec).is_some() {
             self.run_unix_ms = 0;
         }
     }
@@ -137,6 +139,7 @@ impl Ledger {
                 format!("has a backup {name} of less than half the earlier size. If data is missing, see `stead backup list {name}`")
             }),
             self.copy_failure.as_ref().map(|why| format!("cannot copy backup {name} to {why}")),
+            self.set_aside_failure.as_ref().map(|why| format!("cannot add to backup {name} the files that were set aside on {why}")),
             (self.foreign > 0).then(|| {
                 format!("has snapshots in backup {name} that stead did not make, and ignores them. Find out who did; `restic forget` removes them")
             }),
@@ -250,6 +253,13 @@ pub(super) mod tests {
         let problem = |hours| seen(&Ledger::default(), &snapshots, MIDNIGHT + hours * HOUR_MS).problem;
         assert_eq!(problem(2), None);
         assert!(problem(3).unwrap().starts_with("is late"));
+    }
+
+    #[test]
+    fn files_that_were_set_aside_and_could_not_be_fetched_are_a_problem() {
+        let ledger = Ledger { set_aside_failure: Some("web1: no room".into()), ..Ledger::default() };
+        let seen = seen(&ledger, &[snapshot(0, 9)], MIDNIGHT);
+        assert!(seen.is_lasting && seen.problem.unwrap().ends_with("set aside on web1: no room"));
     }
 
     #[test]

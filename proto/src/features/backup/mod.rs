@@ -21,7 +21,7 @@ pub use crate::features::database::Fetch;
 pub use archive::{Archive, Piece};
 pub use dating::{AGE_TOLERATED, date_of};
 pub use ledger::{Ledger, OtherProof, Run, has_shrunk, newest, time_allowed_ms};
-pub use set_aside::{SetAside, expired_archives};
+pub use set_aside::{SetAside, expired_archives, spare_archives};
 pub use thinning::{Obstacle, expendable, is_usual_size, spare, spare_first};
 
 use crate::codec::versions::is_default;

@@ -3,6 +3,7 @@
 //! **Invariant.** A server can make another one keep only a few of them, whatever it reports.
 
 use super::Snapshot;
+use super::thinning::OVERSIZED;
 use alloc::{string::String, vec::Vec};
 
 /// For each server. An archive has all files of the one before, unless somebody has deleted those.
@@ -29,6 +30,20 @@ pub fn expired_archives<'a>(archives: &'a [SetAside], dumps: &[Snapshot]) -> Vec
     expired
 }
 
+/// The archives that a full disk costs before any dump: each that has a successor, or is far larger than the data.
+#[must_use]
+pub fn spare_archives<'a>(archives: &'a [SetAside], dumps: &[Snapshot]) -> Vec<&'a Snapshot> {
+    let largest_dump_bytes = dumps.iter().map(|dump| dump.bytes).max().unwrap_or_default();
+    let mut spare = Vec::new();
+    for (place, SetAside { snapshot, .. }) in archives.iter().enumerate() {
+        let has_successor = archives.iter().skip(place + 1).any(|other| other.snapshot.from == snapshot.from);
+        if has_successor || snapshot.bytes / OVERSIZED > largest_dump_bytes {
+            spare.push(snapshot);
+        }
+    }
+    spare
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -51,6 +66,17 @@ mod tests {
     #[test]
     fn the_archives_of_one_server_displace_only_its_own() {
         assert_eq!(expired(&[("a", 1), ("b", 2), ("b", 3), ("b", 4), ("b", 5), ("b", 6)], 0), [2, 3]);
+    }
+
+    #[test]
+    fn a_full_disk_leaves_the_last_archive_of_each_server_unless_that_is_oversized() {
+        let archive = |from, unix_ms, bytes| SetAside {
+            snapshot: Snapshot { bytes, ..snapshot(from, unix_ms) },
+            notice_hash: String::new(),
+        };
+        let archives = [archive("a", 1, 1), archive("b", 2, 100), archive("a", 3, 4)];
+        let spare = spare_archives(&archives, &[snapshot("b", 0)]);
+        assert_eq!(Vec::from_iter(spare.into_iter().map(|snapshot| snapshot.unix_ms)), [1, 2]);
     }
 
     #[test]

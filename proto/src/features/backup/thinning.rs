@@ -9,7 +9,7 @@ use crate::limits::DAY_MS;
 use alloc::{collections::BTreeSet, vec::Vec};
 
 /// An unproven dump of so many times the size of the proven one, or else of the median, is a mistake or an attack, if it fills the disk.
-const OVERSIZED: u64 = 4;
+pub(super) const OVERSIZED: u64 = 4;
 /// One snapshot stays for each such period, and so at least one for each calendar month. Three periods cover a month.
 const PERIOD_MS: u64 = 14 * DAY_MS;
 

@@ -77,13 +77,7 @@ impl Job {
         lineage: u64,
         ledger: &mut Ledger,
     ) -> Result<Position, Error> {
-        let storing =
-            Box::pin(self.shared.source.while_reporting(source, self.store_piece(source, fetch, lineage)));
-        let stored = self.watched(BackupStep::Dumping, self.with_room(storing)).await;
-        if stored.is_err() && self.book.borrow().step_bytes > 0 {
-            // The cause of the failure matters more than whether this works.
-            let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
-        }
+        let stored = self.receive(source, self.store_piece(source, fetch, lineage), ledger).await;
         let from = self.context.state().name_of(source);
         stored.map_err(|error| Error::Refused(format!("no base or log from {from}: {error}")))
     }
@@ -94,13 +88,11 @@ impl Job {
         let first = dump.read().await?.unwrap_or_default();
         let line = first.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
         let told = serde_json::from_slice(line).map_err(|_| Error::Refused("it sent no position".into()))?;
-        let mut next = first.strip_prefix(line).map(Vec::from);
         let mut writer = self.repository.write_piece()?;
-        while let Some(chunk) = next {
-            writer.write(&chunk).await?;
-            self.count(&chunk);
-            next = dump.read().await?;
-        }
+        let rest = first.strip_prefix(line).unwrap_or_default();
+        writer.write(rest).await?;
+        self.count(rest);
+        self.pour(&mut dump, &mut writer).await?;
         let (begin, end) = match fetch {
             Fetch::Log(from) => (from, Some(told)),
             Fetch::Base | Fetch::Dump => (told, None),

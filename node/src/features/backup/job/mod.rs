@@ -14,14 +14,15 @@ use std::time::{Duration, Instant};
 use stead_proto::features::backup::spec::BackupSpec;
 use stead_proto::features::backup::{
     Archive, BackupSeen, BackupStep, Ledger, Obstacle, Run, SetAside, Snapshot, expendable, expired_archives,
-    has_shrunk, time_allowed_ms,
+    has_shrunk, spare_archives, time_allowed_ms,
 };
-use stead_proto::id::Name;
+use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Observation;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::error::Error;
+use super::program::Program;
 use super::repository::Repository;
 use super::transfer::Dump;
 use super::{Shared, scratch};
@@ -208,6 +209,12 @@ impl Job {
                 .iter()
                 .map(|snapshot| snapshot.id.clone()),
         );
+        if obstacle == Obstacle::DiskFull {
+            let Book { snapshots, set_aside, .. } = &*self.book.borrow();
+            ids.extend(spare_archives(set_aside, snapshots).into_iter().map(|snapshot| snapshot.id.clone()));
+            ids.sort_unstable();
+            ids.dedup();
+        }
         if !ids.is_empty() || obstacle == Obstacle::DiskFull {
             self.repository.tidy(&ids).await?;
         }
@@ -266,10 +273,7 @@ impl Job {
         // An agent that has ended in the middle of a proof leaves it behind.
         scratch::remove(&directory).await?;
         let mut server = scratch::start(&directory, &state.site, &self.spec.of, &self.spec.proof)?;
-        while let Some(chunk) = dump.read().await? {
-            server.write(&chunk).await?;
-            self.count(&chunk);
-        }
+        self.pour(&mut dump, &mut server).await?;
         scratch::judge(&server.first_line().await?, &state.site, &self.spec.of, &self.spec.proof)
     }
 
@@ -313,6 +317,31 @@ impl Job {
             crate::base::disk::ensure_room(&opened, 0).err().map(|_| Error::DiskFull(directory.clone()))
         })
         .await
+    }
+
+    /// Runs the step that stores something from `source`, and removes what a failure leaves of that.
+    async fn receive<T>(
+        &self,
+        source: NodeId,
+        store: impl Future<Output = Result<T, Error>>,
+        ledger: &mut Ledger,
+    ) -> Result<T, Error> {
+        let storing = Box::pin(self.shared.source.while_reporting(source, store));
+        let stored = self.watched(BackupStep::Dumping, self.with_room(storing)).await;
+        if stored.is_err() && self.book.borrow().step_bytes > 0 {
+            // The cause of the failure matters more than whether this works.
+            let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
+        }
+        stored
+    }
+
+    /// Writes the rest of a dump into a program.
+    async fn pour(&self, dump: &mut Dump, program: &mut Program) -> Result<(), Error> {
+        while let Some(chunk) = dump.read().await? {
+            program.write(&chunk).await?;
+            self.count(&chunk);
+        }
+        Ok(())
     }
 
     fn count(&self, chunk: &[u8]) {

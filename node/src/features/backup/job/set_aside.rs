@@ -1,20 +1,20 @@
 //! The part of a run that fetches the files which a server has set aside.
 //!
-//! **Invariant.** It never fails a run. The files are still on their server, and the next run tries again.
+//! **Invariant.** Its failure is reported, but stops no other part of a run. The files are still on their server, and the next run tries again.
 
-use stead_proto::features::backup::{BackupStep, Ledger, SetAside, Snapshot};
+use stead_proto::features::backup::{BackupStep, Ledger, SetAside, Snapshot, expired_archives};
 use stead_proto::id::NodeId;
 
 use super::Job;
 use crate::base::clock;
 use crate::features::backup::error::Error;
 use crate::features::backup::transfer::{Dump, Part};
-use crate::log_events;
 
 const NOTICE_HASH_DIGITS: usize = 16;
 
 impl Job {
     pub(super) async fn keep_set_aside(&self, ledger: &mut Ledger) {
+        ledger.set_aside_failure = None;
         for (source, notice_hash) in self.notices().await {
             let from = self.context.state().name_of(source);
             let is_kept =
@@ -23,8 +23,8 @@ impl Job {
                 continue;
             }
             if let Err(error) = self.fetch_set_aside(source, notice_hash, ledger).await {
-                let backup = &self.name;
-                tracing::warn!(event = %log_events::BACKUP_FAILED, %backup, %from, %error, "cannot back up the files that were set aside");
+                let why = self.failure("add the files that were set aside to", &error);
+                ledger.set_aside_failure = Some(format!("{from}: {why}"));
             }
         }
     }
@@ -58,14 +58,23 @@ impl Job {
         notice_hash: String,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
-        let storing = self.shared.source.while_reporting(source, self.store_set_aside(source, notice_hash));
-        let stored = self.watched(BackupStep::Dumping, self.with_room(Box::pin(storing))).await;
-        if stored.is_err() && self.book.borrow().step_bytes > 0 {
-            // The cause of the failure matters more than whether this works.
-            let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
+        self.receive(source, self.store_set_aside(source, notice_hash), ledger).await?;
+        self.watched(BackupStep::Pruning, self.expire_set_aside(ledger)).await
+    }
+
+    /// A server that keeps changing its notice would otherwise add an archive with each run until the night.
+    async fn expire_set_aside(&self, ledger: &mut Ledger) -> Result<(), Error> {
+        self.list(ledger).await?;
+        let ids = {
+            let book = self.book.borrow();
+            let expired = expired_archives(&book.set_aside, &book.snapshots);
+            Vec::from_iter(expired.into_iter().map(|snapshot| snapshot.id.clone()))
+        };
+        if !ids.is_empty() {
+            self.repository.tidy(&ids).await?;
+            self.list(ledger).await?;
         }
-        stored?;
-        self.watched(BackupStep::Dumping, self.list(ledger)).await.map(drop)
+        Ok(())
     }
 
     async fn store_set_aside(&self, source: NodeId, notice_hash: String) -> Result<(), Error> {
@@ -75,10 +84,7 @@ impl Job {
             Dump::part(self.shared.call.clone(), source, &self.name, Part::SetAside)
         };
         let mut writer = self.repository.write()?;
-        while let Some(chunk) = dump.read().await? {
-            writer.write(&chunk).await?;
-            self.count(&chunk);
-        }
+        self.pour(&mut dump, &mut writer).await?;
         let snapshot = Snapshot {
             id: String::new(),
             unix_ms: clock::unix_ms(),
