@@ -13,10 +13,15 @@ use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
 use crate::liveness::Liveness;
+use crate::report::ServiceSeen;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
 use crate::text::bounded_text;
+use crate::time::Span;
 use alloc::vec::Vec;
+
+/// A server that has just been added, or that boots together with the others, reports within this time.
+const FIRST_REPORT_WITHIN: Span = Span::from_ms(180_000);
 
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let mut current: Vec<(IncidentKind, IncidentText)> = Vec::new();
@@ -44,6 +49,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
             )
         }));
     }
+    current.extend(lost_before_start(state, inventory));
     let vacant = state.plans.keys().filter(|name| is_vacant(inventory, name));
     current.extend(vacant.map(|name| (IncidentKind::Vacant(name.clone()), IncidentText::Vacant)));
     current.extend(routing::failures(state, inventory));
@@ -115,6 +121,17 @@ fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(IncidentKind, Inci
         Liveness::Lost => IncidentText::Silent { node: name },
     };
     (node.since >= INCIDENT_AFTER).then_some((IncidentKind::NodeLost(id), incident_text))
+}
+
+/// After a power cut, the server that stays down may never report to the agents that have come back.
+fn lost_before_start(state: &State, inventory: &Inventory) -> Vec<(IncidentKind, IncidentText)> {
+    let mut lines = Vec::new();
+    for (id, unheard_for) in &inventory.unheard {
+        if *unheard_for >= FIRST_REPORT_WITHIN && !state.is_isolated(*id) {
+            lines.push((IncidentKind::NodeLost(*id), IncidentText::Silent { node: state.name_of(*id) }));
+        }
+    }
+    lines
 }
 
 fn fault_incident(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
@@ -195,7 +212,10 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
             inventory.is_up(*node).then(|| IncidentText::Back { node: state.name_of(*node) })
         }
         IncidentKind::ServiceDown(node, service) => {
-            inventory.is_up(*node).then(|| IncidentText::ServiceWorks { service: service.clone() })
+            let services = &inventory.live_report(*node)?.services;
+            let is_ailing =
+                services.iter().any(|(name, seen)| name == service && matches!(seen, ServiceSeen::Ailing(_)));
+            (!is_ailing).then(|| IncidentText::ServiceWorks { service: service.clone() })
         }
         IncidentKind::NodeUnwell(node) => inventory.is_up(*node).then_some(IncidentText::HealthyAgain),
         IncidentKind::Diverged(node) => (digests::differs(state, inventory.live_reports(), *node)

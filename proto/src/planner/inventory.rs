@@ -24,10 +24,13 @@ pub struct NodeNow {
     pub signed: Arc<Signed<Report>>,
 }
 
-/// The observed condition of all nodes. A node that never reported is missing.
+/// The observed condition of all nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
+    /// Those that have reported since this agent started.
     pub nodes: BTreeMap<NodeId, NodeNow>,
+    /// The other members, with the time for which no observer has reached them.
+    pub unheard: BTreeMap<NodeId, Span>,
 }
 
 impl Inventory {

@@ -74,6 +74,9 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         let others = config.voters.iter().filter(|node| Some(**node) != holder);
         changes.extend(others.map(|node| (Change::Remove(*node), Cause::HolderSuffices)));
     }
+    if let [only] = Vec::from_iter(&config.voters)[..] {
+        missing.retain(|node| can_share_majority(state, inventory, *node, *only));
+    }
     changes.extend(missing.iter().map(|node| (Change::Add(*node), Cause::CaughtUp)));
     let has_tiebreaker = config.tiebreaker.or(state.wanted_tiebreaker()).is_some();
     let mode = if has_tiebreaker { tiebreak } else { pair };
@@ -88,6 +91,14 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         }),
     );
     changes
+}
+
+/// The second voter is needed for every lease and every entry, also for the one that would take its vote again. That others hear it does
+/// not show that it hears them.
+fn can_share_majority(state: &State, inventory: &Inventory, node: NodeId, only_voter: NodeId) -> bool {
+    let Some(report) = inventory.live_report(node) else { return false };
+    let hears = |other: NodeId| other == node || report.hears(other);
+    report.log.applied >= state.config.index && hears(only_voter) && report.log.leader.is_some_and(hears)
 }
 
 /// The tiebreaker applies while there are exactly two voters and both are to keep their votes.

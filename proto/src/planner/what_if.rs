@@ -249,7 +249,7 @@ impl SimulatedMesh {
                 NodeNow { liveness: Liveness::Up, since, report: report.into(), signed: signed.into() },
             ))
         };
-        Inventory { nodes: self.up.iter().filter_map(node).collect() }
+        Inventory { nodes: self.up.iter().filter_map(node).collect(), ..Inventory::default() }
     }
 
     fn as_reported(&self, id: NodeId, report: &Report) -> Report {

@@ -33,7 +33,7 @@ use crate::features::pages::PagesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
-use crate::limits::{REPORT_FRAME_BYTES_MAX, RESTART_MS_MAX};
+use crate::limits::{PATIENCE, REPORT_FRAME_BYTES_MAX, RESTART_MS_MAX};
 use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
@@ -403,6 +403,12 @@ impl Report {
     #[must_use]
     pub fn reach_of(&self, node: NodeId) -> Option<&Reach> {
         self.reach.iter().find(|(peer, _)| *peer == node).map(|(_, reach)| reach)
+    }
+
+    /// Whether its author had heard from `node` within [`PATIENCE`].
+    #[must_use]
+    pub fn hears(&self, node: NodeId) -> bool {
+        self.reach_of(node).is_some_and(|reach| u64::from(reach.heard_ms_ago) < PATIENCE.as_ms())
     }
 
     /// Its position in its author's chain.

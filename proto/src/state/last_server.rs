@@ -61,6 +61,13 @@ impl State {
         if voters.contains(&lost) { Some(lost) } else { others().find(|node| *node != lost) }
     }
 
+    /// Two voters stop with the loss of either. So the third gets its vote back even if only one of them hears it.
+    pub(super) fn may_be_third(&self, node: NodeId, reports: &BTreeMap<NodeId, Report>) -> bool {
+        let voters = &self.config.voters;
+        let is_heard = voters.iter().filter_map(|voter| reports.get(voter)).any(|report| report.hears(node));
+        self.version >= BETTER_BET_SINCE && self.three_voters().is_some() && voters.len() == 2 && is_heard
+    }
+
     /// Once the first vote is gone, the second follows soon: two voters are worse than one or three.
     fn lost_after_ms(&self, node: NodeId) -> u32 {
         let is_voting_witness = !self.is_server(node) && self.config.voters.contains(&node);

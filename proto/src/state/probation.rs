@@ -12,7 +12,6 @@ use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
-use crate::limits::PATIENCE;
 use crate::reason::{Reason, Refusal};
 use crate::report::Report;
 use crate::roster::{Member, Operator, Role, Standing};
@@ -75,11 +74,7 @@ impl State {
             return 0;
         };
         let agrees = |report: &&Report| {
-            let hears = report
-                .reach
-                .iter()
-                .any(|(peer, reach)| *peer == node && u64::from(reach.heard_ms_ago) < PATIENCE.as_ms());
-            hears && report.unix_ms >= until_unix_ms && self.config.voters.contains(&report.from)
+            report.hears(node) && report.unix_ms >= until_unix_ms && self.config.voters.contains(&report.from)
         };
         reports.into_iter().filter(agrees).count()
     }

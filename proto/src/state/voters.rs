@@ -90,7 +90,9 @@ impl State {
                 let said = reports.get(&node);
                 if said.is_some_and(Report::stores_nothing) {
                     Err(Reason::VoteWithoutDisk { node: self.name_of(node) })
-                } else if said.is_some_and(caught_up) && self.most_see(node, reports.values(), present) {
+                } else if said.is_some_and(caught_up)
+                    && (self.most_see(node, reports.values(), present) || self.may_be_third(node, reports))
+                {
                     Ok(())
                 } else {
                     Err(Reason::VoteTooEarly { node: self.name_of(node) })

@@ -86,6 +86,15 @@ fn a_leader_that_withholds_a_change_of_a_database_is_replaced() {
 }
 
 #[test]
+fn a_leader_that_the_primary_does_not_hear_steps_down() {
+    let (mut world, [primary, ..]) = protected(false);
+    let leader = world.leader.unwrap();
+    world.net.cut.insert((leader, primary));
+    world.run_ms(10_000);
+    assert!(world.leader.is_some_and(|next| next != leader), "{:?}", world.leader);
+}
+
+#[test]
 fn a_copy_that_alone_has_lost_the_primary_does_not_take_over() {
     let (mut world, [primary, copy, _]) = protected(false);
     world.net.cut.extend([(primary, copy), (copy, primary)]);

@@ -13,6 +13,7 @@ use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
+use stead_proto::roster::Role;
 use stead_proto::time::Instant;
 
 const STEP_MS: u64 = 50;
@@ -220,6 +221,30 @@ fn an_application_that_starts_slowly_gets_minutes_unless_it_ends_again_and_again
         }
         assert_eq!(world.holders() == [successor], !crashes);
     }
+}
+
+#[test]
+fn an_application_that_has_failed_gets_no_minutes_when_its_handover_is_given_up() {
+    let (mut world, holder, successor) = freezing();
+    world.order(Act::SetRole { node: others(&world, holder)[1], role: Role::Witness });
+    run_until(&mut world, SUCCESSOR_WAITS.as_ms() + 1_000, None, |_| false);
+    world.service(holder, false);
+    run_until(&mut world, 300, Some(holder), |_| false);
+    world.net.cut.insert((successor, holder));
+    run_until(&mut world, 10_000, Some(holder), |world| runs(world, holder));
+    assert!(runs(&world, holder), "the handover is given up");
+    world.net.cut.clear();
+
+    let is_open =
+        |world: &World| state(world).incidents.open(&IncidentKind::ServiceDown(holder, web())).is_some();
+    for _ in 0..90 {
+        let serial = permit(&world, holder).unwrap().0;
+        let runs = [(web(), "1".to_owned())].into();
+        tell(&mut world, holder, JobsSeen { serial, runs, freezes: true, ..JobsSeen::default() });
+        world.run_ms(1_000);
+        assert!(is_open(&world), "an application that starts does not work yet");
+    }
+    assert_ne!(world.holders(), [holder]);
 }
 
 /// The same as [`cold`], and the jobs are frozen when the lease ends.

@@ -41,6 +41,34 @@ fn nobody_takes_over_from_a_holder_that_may_go_on_alone() {
 }
 
 #[test]
+fn a_server_that_returns_and_does_not_hear_the_holder_is_not_the_second_voter() {
+    let mut world = with_rule();
+    let lost = others(&world, world.holders()[0])[0];
+    let holder = lose(&mut world, lost);
+    world.net.cut.insert((holder, lost));
+    world.boot(lost);
+    world.service(lost, true);
+    for _ in 0..60 {
+        world.run_ms(1_000);
+        assert_ne!(state(&world).config.voters, [holder, lost].into());
+        assert_eq!(world.holders(), [holder]);
+    }
+}
+
+#[test]
+fn all_vote_again_although_one_voter_does_not_hear_the_server_that_returns() {
+    let mut world = with_rule();
+    let lost = *others(&world, world.holders()[0]).last().unwrap();
+    let holder = lose(&mut world, lost);
+    let other = others(&world, holder).into_iter().find(|node| *node != lost).unwrap();
+    world.net.cut.insert((lost, other));
+    world.boot(lost);
+    world.service(lost, true);
+    world.run_ms(MINUTE_MS);
+    assert_eq!(state(&world).config.voters.len(), 3);
+}
+
+#[test]
 fn a_witness_keeps_its_vote_for_an_hour() {
     let mut world = with_rule();
     let holder = world.holders()[0];

@@ -7,10 +7,11 @@ use crate::world::World;
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec};
-use stead_proto::features::database::{Change, DatabaseSeen, Position, Stage};
+use stead_proto::features::database::{Change, DatabaseSeen, Position, Problem, Request, Stage};
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::mesh::Observation;
 use stead_proto::order::Act;
 
 const MINUTE_MS: u64 = 60_000;
@@ -131,4 +132,44 @@ fn a_leader_cannot_shorten_the_wait() {
     let early = Command::LateCopy { database, reports, unix_ms: unix_ms(&world) + 60 * MINUTE_MS };
     let outcome = state(&world).apply(9_999, &codec::encode(&early, COMMAND_FRAME_BYTES_MAX).unwrap());
     assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+}
+
+#[test]
+fn a_full_primary_gives_way_to_a_late_copy_only_if_it_cannot_let_that_catch_up() {
+    for (stage, has_failed) in [(Stage::Switching, true), (Stage::Primary, true), (Stage::Primary, false)] {
+        let (mut world, [primary, copy, _]) = alone_for(5_000);
+        let seen = DatabaseSeen {
+            revision: record(&world).revision,
+            stage,
+            position: Some(Position { lsn: LATER.lsn + 100, ..LATER }),
+            problem: has_failed.then(|| Problem::Failed("cannot set up replication".into())),
+            ..DatabaseSeen::default()
+        };
+        report(&mut world, primary, seen);
+        world.handle(primary, Observation::FullDisk(true).into());
+        world.run_ms(3 * MINUTE_MS);
+        assert_eq!(record(&world).primary, if has_failed { copy } else { primary }, "{}", lines(&world));
+    }
+}
+
+#[test]
+fn a_primary_that_fails_to_start_does_not_prolong_the_wait_by_asking_again() {
+    let (mut world, [primary, copy, _]) = alone_for(5_000);
+    world.handle(primary, Observation::FullDisk(true).into());
+    for _ in 0..4 {
+        let revision = record(&world).revision;
+        let seen = DatabaseSeen {
+            revision,
+            stage: Stage::Waiting,
+            position: Some(LATER),
+            request: Some(Request { revision, nonce: 1, change: Change::Promote }),
+            problem: Some(Problem::Failed("cannot promote the copy".into())),
+            ..DatabaseSeen::default()
+        };
+        report(&mut world, primary, seen);
+        assert!(record(&world).revision > revision, "the log grants each request");
+        wait_at(&mut world, copy, LATER);
+        world.run_ms(35_000);
+    }
+    assert_eq!(record(&world).primary, copy, "{}", lines(&world));
 }

@@ -127,6 +127,32 @@ fn the_loss_of_a_second_server_does_not_wait_for_the_end_of_the_first_story() {
 }
 
 #[test]
+fn a_server_that_stays_down_after_a_power_cut_is_notified() {
+    let (mut world, holder) = with_recipient();
+    let all = [1, 2, 3].map(NodeId);
+    all.into_iter().for_each(|node| world.crash(node));
+    all.into_iter().filter(|node| *node != holder).for_each(|node| world.boot(node));
+    world.publish();
+    world.run_ms(240_000);
+    let title = format!("node n{} lost", holder.0);
+    assert!(titles(&world).iter().any(|told| told.contains(&title)), "{}", transcript(&world));
+}
+
+#[test]
+fn a_skipped_run_of_cron_does_not_wait_for_the_return_of_the_lost_server() {
+    let (mut world, holder) = with_recipient();
+    world.crash(holder);
+    let (successor, _) = world.until_served(Some(holder), 3_000);
+    world.run_ms(30_000);
+    world.handle(successor, Observation::SkippedCron(Some("has skipped line 3".into())).into());
+    world.run_ms(30_000);
+
+    let [_, last] = &arrived(&world)[..] else { panic!("{}", transcript(&world)) };
+    assert_eq!(last.title, "a run of cron fell into a move");
+    assert!(last.text.contains("You: run the line of cron"), "{}", last.text);
+}
+
+#[test]
 fn what_a_planned_move_brings_with_it_is_told_only_if_it_lasts() {
     for (lasts_ms, is_told) in [(20_000, false), (100_000, true)] {
         let (mut world, holder) = with_recipient();

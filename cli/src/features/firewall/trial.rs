@@ -227,6 +227,5 @@ async fn verify(
 }
 
 fn hears(agreement: &Agreement<'_>, node: NodeId, peer: NodeId) -> bool {
-    let reach = agreement.status_of(node).and_then(|status| status.own.reach_of(peer));
-    reach.is_some_and(|reach| u64::from(reach.heard_ms_ago) < PATIENCE.as_ms())
+    agreement.status_of(node).is_some_and(|status| status.own.hears(peer))
 }

@@ -66,6 +66,10 @@ impl Following {
             Err(problem) if !record.replace.contains(&facts.me) => {
                 return self.keep_unusable(turn, record, primary, problem);
             }
+            Err(_) if is_replaced_primary(turn) => {
+                turn.act(Action::Stop);
+                return;
+            }
             unusable @ (Ok(None) | Err(_)) => {
                 if !copy_anew(turn, primary, Action::Copy { keeps_old: unusable.is_err() })
                     && let Data::Present { system_id, marker: Some(marker), .. } = facts.local.data
@@ -148,6 +152,14 @@ impl Following {
             turn.complain(problem);
         }
     }
+}
+
+/// It waits for no copy. Without the relay, it would acknowledge commits until its new copy begins, and all of those would be lost.
+fn is_replaced_primary(turn: &Turn<'_>) -> bool {
+    let (me, local) = (turn.facts.me, turn.facts.local);
+    let was_primary =
+        matches!(local.data, Data::Present { marker: Some(marker), .. } if marker.primary == me);
+    was_primary && matches!(local.server, Server::Writable(_))
 }
 
 /// The marker of a complete copy, or `None` if there is nothing to lose.

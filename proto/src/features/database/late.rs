@@ -86,8 +86,10 @@ enum Failure {
     Gone,
     /// It says itself that its database does not start.
     Broken,
-    /// It may still acknowledge some commits, so only a copy that has all of its log replaces it.
+    /// Its disk is full. It may still acknowledge some commits, so only a copy that has all of its log replaces it.
     Full,
+    /// Its disk is full, and it fails to start, or to write what a copy needs to catch up, such as a slot or a checkpoint.
+    Stuck,
 }
 
 /// One database, as the reports in one entry show it.
@@ -107,7 +109,7 @@ impl State {
         self.late_copies.get(name)?.loss
     }
 
-    /// Follows each change of a record by a server's request.
+    /// Follows each change of a record.
     pub(super) fn track_late_copies(&mut self, name: &Name, before: Option<&Record>, unix_ms: u64) {
         let Some(next) = self.databases.get(name).filter(|_| self.version >= LATE_COPIES_SINCE) else {
             return;
@@ -127,7 +129,6 @@ impl State {
         if before.is_none_or(|before| before.epoch != next.epoch) {
             late.promoted_unix_ms = unix_ms;
         }
-        self.call_off_late_copy(name, unix_ms);
     }
 
     /// What these reports justify now.
@@ -145,7 +146,14 @@ impl State {
         }
         let failure = case.failure(SILENT_MS_MIN).filter(|_| loss.due_unix_ms.is_some())?;
         let copy = case.best_copy(failure, loss.since_unix_ms)?;
-        (case.now_unix_ms >= case.due_unix_ms(failure, loss, copy)).then_some(Step::TakeOver(copy))
+        if case.now_unix_ms < case.due_unix_ms(failure, loss, copy) {
+            return None;
+        }
+        if failure == Failure::Stuck && case.is_primary_writable() {
+            // It may have acknowledged commits during the wait.
+            return case.best_copy(failure, case.now_unix_ms).map(Step::TakeOver);
+        }
+        Some(Step::TakeOver(copy))
     }
 
     pub(crate) fn advance_late_copy(
@@ -173,10 +181,8 @@ impl State {
                 self.note(index, &kind, unix_ms, line);
             }
             Step::TakeOver(LateCopy { node, lacks_ms }) => {
-                let mut replace = self.database_servers(name);
-                replace.remove(&node);
-                self.databases
-                    .insert(name.clone(), Record { replace, ..Record::begin(index, node, before.system_id) });
+                let record = Record::begin_anew(index, node, before.system_id, &self.database_servers(name));
+                self.databases.insert(name.clone(), record);
                 let late = self.late_copies.entry(name.clone()).or_default();
                 // Their data is the best that is left if the new primary is lost before they have a new copy.
                 late.complete_unix_ms
@@ -210,7 +216,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn call_off_late_copy(&mut self, name: &Name, unix_ms: u64) {
+    pub(super) fn call_off_late_copy(&mut self, name: &Name, unix_ms: u64) {
         if self.late_copies.get_mut(name).and_then(|late| late.loss.take()).is_some() {
             self.close(&IncidentKind::LateCopy(name.clone()), unix_ms, IncidentText::LateCopyUnneeded);
         }
@@ -233,7 +239,7 @@ impl Case<'_> {
         }
         let since_unix_ms = match failure {
             Failure::Silent { ms } => self.now_unix_ms.saturating_sub(ms.into()),
-            Failure::Gone | Failure::Broken | Failure::Full => self.now_unix_ms,
+            Failure::Gone | Failure::Broken | Failure::Full | Failure::Stuck => self.now_unix_ms,
         };
         let copy = self.best_copy(failure, since_unix_ms)?;
         let mut loss = PrimaryLoss { since_unix_ms, announced_unix_ms: self.now_unix_ms, due_unix_ms: None };
@@ -256,11 +262,15 @@ impl Case<'_> {
         let own = self.report_of(primary).filter(|report| self.is_current(report))?;
         let seen = own.database(self.name)?;
         let has_failed = matches!(seen.problem, Some(Problem::DataLost | Problem::Failed(_)));
-        if has_failed && !matches!(seen.stage, Stage::Primary | Stage::Switching) {
-            Some(Failure::Broken)
-        } else {
-            own.full_ms().map(|_| Failure::Full)
+        if own.full_ms().is_some() {
+            return Some(if has_failed { Failure::Stuck } else { Failure::Full });
         }
+        (has_failed && !self.is_primary_writable()).then_some(Failure::Broken)
+    }
+
+    fn is_primary_writable(&self) -> bool {
+        let seen = self.seen_by(self.record.primary);
+        seen.is_some_and(|seen| matches!(seen.stage, Stage::Primary | Stage::Switching))
     }
 
     fn is_primary_back(&self, loss: PrimaryLoss) -> bool {

@@ -100,6 +100,18 @@ impl Record {
         }
     }
 
+    /// The same, and the other `servers` set their data aside: it may have commits that the primary lacks.
+    pub(super) fn begin_anew(
+        index: u64,
+        primary: NodeId,
+        system_id: u64,
+        servers: &BTreeSet<NodeId>,
+    ) -> Self {
+        let mut replace = servers.clone();
+        replace.remove(&primary);
+        Self { replace, ..Self::begin(index, primary, system_id) }
+    }
+
     /// Whether no request has followed the entry that has begun it. Each request leaves its nonce.
     pub(super) const fn is_chosen_by_operator(&self) -> bool {
         self.revision == self.epoch_min && self.nonce == 0

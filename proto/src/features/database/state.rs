@@ -10,7 +10,7 @@ use super::spec::{DatabaseSpec, Engine};
 use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::evidence;
-use crate::features::database::{Change, Record, Takeover};
+use crate::features::database::{Change, Problem, Record, Takeover};
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
@@ -108,7 +108,7 @@ impl State {
             self.databases.get(name).filter(|_| self.version >= SALVAGE_SINCE && self.absence.is_some())?;
         let isolated_for_ms =
             self.time_of_majority(reports)?.checked_sub(self.isolations.get(&record.primary)?.unix_ms)?;
-        let mut servers = self.database_servers(name);
+        let servers = self.database_servers(name);
         let position = |node: &NodeId| {
             let seen = reports.iter().find(|report| report.from == *node)?.database(name)?;
             seen.position.filter(|_| seen.revision == record.revision && !self.is_quarantined(*node))
@@ -117,9 +117,7 @@ impl State {
         let has_all = record.synced.intersection(&servers).all(|node| position(node).is_some());
         let is_best = position(&by).is_some() && servers.iter().all(|node| position(node) <= position(&by));
         let is_due = is_best && isolated_for_ms >= if has_all { usual_ms } else { longest_ms };
-        // The other copies set their data aside, as after an operator's command.
-        (is_due && servers.remove(&by))
-            .then(|| Record { replace: servers, ..Record::begin(index, by, record.system_id) })
+        (is_due && servers.contains(&by)).then(|| Record::begin_anew(index, by, record.system_id, &servers))
     }
 
     fn requested_record(&self, index: u64, name: &Name, by: NodeId, reports: &[&Report]) -> Option<Record> {
@@ -134,8 +132,7 @@ impl State {
         if let Change::Adopt { system_id } = request.change {
             let is_ordered = self.version >= REPLACEMENT_SINCE && record.is_chosen_by_operator();
             let is_current = by == record.primary && request.revision == record.revision;
-            let replace = servers.iter().copied().filter(|node| *node != by).collect();
-            let next = Record { replace, nonce: request.nonce, ..Record::begin(index, by, system_id) };
+            let next = Record { nonce: request.nonce, ..Record::begin_anew(index, by, system_id, &servers) };
             return (is_current && (is_ordered || self.accepts_new_database_on(by))).then_some(next);
         }
         if by != record.primary && self.is_quarantined(by) {
@@ -187,6 +184,12 @@ impl State {
             (next.epoch == index, next.epoch_min == index, self.name_of(by));
         let before = self.databases.insert(name.clone(), next);
         self.track_late_copies(name, before.as_ref(), unix_ms);
+        // A primary that cannot start asks again and again. That is no return.
+        let problem = reports.get(&by).and_then(|report| report.database(name)?.problem.as_ref());
+        let has_failed = matches!(problem, Some(Problem::Failed(_)));
+        if !has_failed || before.as_ref().is_none_or(|before| before.primary != by) {
+            self.call_off_late_copy(name, unix_ms);
+        }
         let line = match before.map(|before| before.primary) {
             None => IncidentText::DatabaseAdopted { node },
             Some(_) if !is_promotion => return Ok(Outcome::Done),
@@ -224,14 +227,12 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         // The former primary may return when the operator has left. Its data is then set aside, as after a late copy.
-        let mut replace = self.database_servers(name);
-        replace.remove(&node);
-        if self.version < LATE_COPIES_SINCE {
-            replace.clear();
-        }
+        let servers =
+            if self.version < LATE_COPIES_SINCE { BTreeSet::new() } else { self.database_servers(name) };
         let record = self.record_with_copy(name, node)?;
-        *record = Record { replace, ..Record::begin(index, node, record.system_id) };
+        *record = Record::begin_anew(index, node, record.system_id, &servers);
         self.track_late_copies(name, None, unix_ms);
+        self.call_off_late_copy(name, unix_ms);
         let line = IncidentText::DatabaseForced { by: by.name.clone(), node: self.name_of(node) };
         self.note(index, &IncidentKind::Database(name.clone()), unix_ms, line);
         Ok(Outcome::Done)

@@ -248,7 +248,8 @@ impl EndpointJobs {
         } else {
             self.first_runs.contains_key(name)
         };
-        let is_steady = has_begun && !self.has_ended;
+        // A handover that was given up starts a failed application once more. That is no slow start.
+        let is_steady = has_begun && !self.has_ended && !self.failed.contains_key(name);
         let start_within = if is_steady { STEADY_START_WITHIN } else { START_WITHIN };
         match checked {
             None | Some(ServiceSeen::Unknown) => ServiceSeen::Unknown,

@@ -36,8 +36,10 @@ pub(super) const fn means_down(kind: &IncidentKind) -> bool {
     kind.is_outage() && !matches!(kind, IncidentKind::RoutingFailed(_))
 }
 
+/// Whether it can be the first sign of a fault that then opens further incidents. Of a broken link, that is the forwarding or the database.
 pub(super) const fn is_cause(kind: &IncidentKind) -> bool {
-    kind.is_outage() || matches!(kind, IncidentKind::NodeLost(_) | IncidentKind::Move(_))
+    is_passing(kind)
+        || matches!(kind, IncidentKind::NodeLost(_) | IncidentKind::NodeUnwell(_) | IncidentKind::Move(_))
 }
 
 /// Whether commits may be lost.

@@ -88,6 +88,8 @@ struct Failing {
     next: Instant,
     wait: Span,
     why: String,
+    /// Whether this node had no majority at the last attempt.
+    was_alone: bool,
 }
 
 /// What a recipient last heard about the site's availability.
@@ -181,8 +183,8 @@ impl Outbox {
         let voters = &state.config.voters;
         let silent: Vec<NodeId> = voters.iter().copied().filter(|voter| is_silent(*voter)).collect();
         if voters.len() - silent.len() >= state.config.majority() {
-            let told = self.recipients.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
-            return told.for_each(|recipient| recipient.alone = Alone::Unsent);
+            self.recipients.values_mut().for_each(Recipient::regain_majority);
+            return;
         }
         // Of the nodes that hear each other, the first speaks for all.
         if !serves_alone && context.peers().any(|peer| peer < me && !is_silent(peer)) {
@@ -218,7 +220,8 @@ impl Outbox {
         let Some(recipient) = self.recipients.get_mut(to) else { return false };
         let flown = core::mem::take(&mut recipient.in_flight);
         let (before, heard) = (recipient.failing.take(), recipient.heard_in_flight.take());
-        if recipient.alone == Alone::Sending {
+        let was_alone = recipient.alone == Alone::Sending;
+        if was_alone {
             recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
         }
         if let Some(kind) = recipient.second_in_flight.take().filter(|_| failed.is_none()) {
@@ -230,7 +233,7 @@ impl Outbox {
                 (before.since, Span::from_ns(twice))
             });
             let next = now.after(wait.max(wanted.min(NOTIFY_RETRY_MAX)));
-            recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why) });
+            recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why), was_alone });
         } else {
             recipient.heard = heard.or(recipient.heard);
             for (key, kind) in flown {
@@ -267,6 +270,14 @@ impl Outbox {
 }
 
 impl Recipient {
+    /// What has cut this node off has probably failed its deliveries too. Their pause of up to an hour must not hold back the next one.
+    fn regain_majority(&mut self) {
+        if self.alone == Alone::Delivered {
+            self.alone = Alone::Unsent;
+        }
+        self.failing.take_if(|failing| failing.was_alone);
+    }
+
     /// Whether a notification is in flight or a retry is not due yet.
     fn is_busy(&self, now: Instant) -> bool {
         !self.in_flight.is_empty()

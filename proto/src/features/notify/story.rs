@@ -5,7 +5,7 @@
 //! cause ─10 s─▶ first notification ─▶ what follows is held back ─▶ all is closed, 20 s of calm ─▶ all-clear
 //! ```
 //!
-//! **Invariant.** An outage, its end, anything urgent, and the loss of another server are never held back for the story's end. Each notification has
+//! **Invariant.** An outage, its end, anything urgent, a skipped run of cron, and the loss or fault of a server are never held back for the story's end. Each notification has
 //! all that is pending, so what is held back is late, and not lost.
 
 use super::downtime::Outage;
@@ -116,8 +116,11 @@ impl Story<'_> {
         }
         let is_loss = pending.incident.lines.iter().any(|line| is_loss(line.remark.as_ref()));
         let mut causes = self.causes_of(pending.incident).peekable();
-        let cannot_wait = is_open && (kind.is_urgent() || matches!(kind, IncidentKind::NodeLost(_)));
-        if is_loss || causes.peek().is_none() || cannot_wait {
+        let is_of_server = matches!(kind, IncidentKind::NodeLost(_) | IncidentKind::NodeUnwell(_));
+        let cannot_wait = is_open && (kind.is_urgent() || is_of_server);
+        // The all-clear of a lost server may take days, and the operator may have to run that line by hand.
+        let is_task = *kind == IncidentKind::CronSkipped;
+        if is_loss || is_task || causes.peek().is_none() || cannot_wait {
             return waited >= GATHER;
         }
         // The all-clear of its cause will have it.
@@ -154,6 +157,13 @@ impl Story<'_> {
 }
 
 fn follows(incident: &Incident, cause: &Incident) -> bool {
+    // A rehearsal comes at its own time, and finds the failure that is known already.
+    if let IncidentKind::ServiceDown(node, _) = cause.matter
+        && incident.matter == IncidentKind::Rehearsal(node)
+        && (cause.opened_unix_ms..cause.closed_unix_ms.unwrap_or(u64::MAX)).contains(&incident.opened_unix_ms)
+    {
+        return true;
+    }
     let is_soon_after = |unix_ms: u64| {
         let earliest = unix_ms.saturating_sub(GATHER.as_ms());
         (earliest..unix_ms.saturating_add(FOLLOWS_WITHIN_MS)).contains(&incident.opened_unix_ms)

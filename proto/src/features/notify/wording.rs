@@ -104,7 +104,7 @@ pub(super) fn of_story(story: &Story<'_>) -> Message {
         "act now. `stead status` says what to do.".into()
     } else if has_lost {
         "check your data: the last commits may be lost.".into()
-    } else if open.is_empty() && has_skipped_cron {
+    } else if has_skipped_cron {
         "run the line of cron below by hand, if it cannot wait until it is due again.".into()
     } else if open.is_empty() {
         "nothing to do.".into()
@@ -147,7 +147,8 @@ fn headline(state: &State, due: &[PendingNotification<'_>]) -> String {
         let is_root = matches!(kind, IncidentKind::NodeLost(_) | IncidentKind::Isolated(_));
         let is_lasting_outage = kind.is_outage() && one.phase == Phase::Begun;
         let is_failure = matches!(kind, IncidentKind::ServiceDown(..) | IncidentKind::NodeUnwell(_));
-        (is_root, is_lasting_outage, kind.is_urgent(), is_failure, one.incident.id)
+        let is_task = *kind == IncidentKind::CronSkipped;
+        (is_root, is_lasting_outage, kind.is_urgent(), is_failure, is_task, one.incident.id)
     };
     let Some(main) = due.iter().max_by_key(rank) else { return String::new() };
     let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();

@@ -32,6 +32,15 @@ pub(crate) struct OwnPlacement {
     answering: BTreeSet<Name>,
     pub(crate) has_cron_job: bool,
     held: BTreeMap<Name, Held>,
+    /// They outlast the lease, which a failed return may end for a moment.
+    returns: BTreeMap<Name, Returns>,
+}
+
+/// The returns that this server has begun since another one last had the endpoint.
+#[derive(Debug, Default)]
+struct Returns {
+    count: u8,
+    last_unix_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -48,8 +57,6 @@ struct Held {
     /// The jobs that have run since this server took over.
     started_jobs: BTreeSet<Name>,
     home_well_since: Option<Instant>,
-    returns: u8,
-    last_return_unix_ms: u64,
 }
 
 /// How an endpoint fares on its holder.
@@ -133,6 +140,10 @@ impl OwnPlacement {
         self.held.retain(|name, _| is_held(name));
     }
 
+    pub(crate) fn retain_returns(&mut self, is_planned_here: impl Fn(&Name) -> bool) {
+        self.returns.retain(|name, _| is_planned_here(name));
+    }
+
     pub(crate) fn follow(&mut self, now: Instant, endpoint: &Name, condition: Condition, patience: Span) {
         let last_stop = self.last_stop();
         let held = self.held.entry(endpoint.clone()).or_default();
@@ -190,13 +201,14 @@ impl OwnPlacement {
         let held = self.held.entry(endpoint.clone()).or_default();
         held.home_well_since = is_well.then(|| held.home_well_since.unwrap_or(now));
         let after = if self.has_cron_job { after.plus(CRON_JOB_WAIT_MAX) } else { after };
+        let returns = self.returns.entry(endpoint.clone()).or_default();
         let is_paused =
-            held.returns >= PROMPT_RETURNS && unix_ms.abs_diff(held.last_return_unix_ms) < RETURN_PAUSE_MS;
+            returns.count >= PROMPT_RETURNS && unix_ms.abs_diff(returns.last_unix_ms) < RETURN_PAUSE_MS;
         let may_begin = self.worked_until <= now && !has_new_stop && !is_paused;
         let is_due = held.home_well_since.take_if(|since| may_begin && now.since(*since) >= after).is_some();
         if is_due {
-            held.returns = held.returns.saturating_add(1);
-            held.last_return_unix_ms = unix_ms;
+            returns.count = returns.count.saturating_add(1);
+            returns.last_unix_ms = unix_ms;
         }
         is_due
     }

@@ -168,6 +168,12 @@ impl Mesh {
             Some((id, NodeNow { liveness, since: now.since(since), report, signed }))
         };
         let nodes: BTreeMap<NodeId, NodeNow> = self.peers().chain([self.me]).filter_map(node).collect();
-        Inventory { nodes }
+        let mut unheard = BTreeMap::new();
+        for peer in self.peers().filter(|peer| !nodes.contains_key(peer)) {
+            if let Some((Liveness::Lost, since)) = self.peer_table.liveness(peer) {
+                unheard.insert(peer, now.since(since));
+            }
+        }
+        Inventory { nodes, unheard }
     }
 }

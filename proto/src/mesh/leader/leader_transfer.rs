@@ -11,7 +11,7 @@
 //! reaches, so leadership cannot oscillate. One voter's report is enough and may be false, so this happens at
 //! most once per [`AGAIN`].
 //!
-//! Databases add two cases. A leader that does not reach a primary steps down sooner, because writers may be
+//! Databases add two cases. A leader that does not reach one of their servers steps down sooner, because writers may be
 //! waiting for an entry. And a primary does not stay the leader, because its loss would need an election first.
 
 use crate::id::NodeId;
@@ -28,6 +28,8 @@ const LASTS: Span = Span::from_ms(10_000);
 const ASIDE: Span = Span::from_ms(5_000);
 /// The minimum interval between transfers.
 const AGAIN: Span = Span::from_ms(600_000);
+/// The same for a leader that does not reach the copy of a database, which could then not take over.
+const AGAIN_WITHOUT_COPY: Span = Span::from_ms(60_000);
 /// [`LASTS`] and [`AGAIN`] for a leader that does not reach the primary of a database.
 const WITHOUT_PRIMARY: (Span, Span) = (Span::from_ms(1_500), Span::from_ms(15_000));
 
@@ -54,9 +56,7 @@ impl Mesh {
             return;
         }
         let since = *self.leader_transfer.since.get_or_insert(now);
-        let misses_primary =
-            self.state.replaceable_primaries().any(|node| !self.reaches_both_ways(now, node));
-        let (lasts, again) = if misses_primary { WITHOUT_PRIMARY } else { (LASTS, AGAIN) };
+        let (lasts, again) = self.transfer_waits(now);
         if now.since(since) >= lasts && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= again)
         {
             Mark::LeadershipTransferred.hit();
@@ -65,12 +65,26 @@ impl Mesh {
         }
     }
 
+    /// For how long another voter must be better connected, and how long ago this node must last have stepped down.
+    fn transfer_waits(&self, now: Instant) -> (Span, Span) {
+        let is_missed = |node: NodeId| !self.reaches_both_ways(now, node);
+        let mut primaries = self.state.databases.values().map(|record| record.primary);
+        let mut servers = self.state.databases.keys().flat_map(|name| self.state.database_servers(name));
+        if primaries.any(is_missed) {
+            WITHOUT_PRIMARY
+        } else if servers.any(is_missed) {
+            (LASTS, AGAIN_WITHOUT_COPY)
+        } else {
+            (LASTS, AGAIN)
+        }
+    }
+
     fn reaches_both_ways(&self, now: Instant, node: NodeId) -> bool {
         node == self.me || (self.hears(now, node) && !self.reports_silence(now, node, self.me))
     }
 
     /// Whether a fresh report of `listener` says that it does not hear `speaker`.
-    fn reports_silence(&self, now: Instant, listener: NodeId, speaker: NodeId) -> bool {
+    pub(in crate::mesh) fn reports_silence(&self, now: Instant, listener: NodeId, speaker: NodeId) -> bool {
         let reach = self.peer_table.fresh_report(now, listener).and_then(|report| report.reach_of(speaker));
         reach.is_some_and(|reach| u64::from(reach.heard_ms_ago) >= PATIENCE.as_ms())
     }

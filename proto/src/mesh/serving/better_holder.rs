@@ -1,5 +1,6 @@
 //! When the holder hands its endpoint to a server that could serve it better, and to which.
 
+use crate::features::database::{DatabaseSeen, Stage};
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::inventory;
@@ -85,9 +86,34 @@ impl Mesh {
     }
 
     fn could_serve(&self, now: Instant, name: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
-        self.reports_healthy(now, node, spec)
+        let has_database = self.state.database_lacking_on(name, node).is_none()
+            || self.has_taken_over_unseen(now, name, node);
+        has_database
+            && self.reports_healthy(now, node, spec)
             && !self.has_to_yield(now, name, node)
-            && self.state.database_lacking_on(name, node).is_none()
+            && self.could_get_lease(now, node)
+    }
+
+    /// A node that can store nothing gets no entries. So only the reports of `node` tell it that the databases have moved there.
+    fn has_taken_over_unseen(&self, now: Instant, name: &Name, node: NodeId) -> bool {
+        let Some(report) = self.peer_table.fresh_report(now, node) else { return false };
+        let has_moved = |database: &Name| {
+            let Some(record) = self.state.databases.get(database) else { return true };
+            let is_new_primary =
+                |seen: &DatabaseSeen| seen.stage == Stage::Primary && seen.revision > record.revision;
+            record.synced.contains(&node) || report.database(database).is_some_and(is_new_primary)
+        };
+        self.health.stores_nothing() && self.state.site.direct_databases(name).all(has_moved)
+    }
+
+    /// Whether `node` and most voters hear each other. Otherwise a handover would only stop the application here, and start it again.
+    fn could_get_lease(&self, now: Instant, node: NodeId) -> bool {
+        let Some(report) = self.peer_table.fresh_report(now, node) else { return false };
+        let config = &self.state.config;
+        let is_linked = |voter: &&NodeId| {
+            **voter == node || (report.hears(**voter) && !self.reports_silence(now, **voter, node))
+        };
+        config.may_hold_alone(node) || config.voters.iter().filter(is_linked).count() >= config.majority()
     }
 
     /// Whether a peer could serve, has good data, and could lead visitors to itself.

@@ -23,6 +23,9 @@ impl Mesh {
     ) -> bool {
         let (state, held) = (self.state.clone(), Vec::from_iter(self.serving().keys().cloned()));
         self.features.placement.retain(|name| held.contains(name));
+        let me = self.me;
+        let first_seat = |name: &Name| Some(state.plans.get(name)?.seats.first()?.node);
+        self.features.placement.retain_returns(|name| held.contains(name) || first_seat(name) == Some(me));
         let mut has_ended = false;
         for (name, spec) in state.site.endpoints.iter().filter(|(name, _)| held.contains(name)) {
             for (job, _) in state.site.jobs_of(name) {

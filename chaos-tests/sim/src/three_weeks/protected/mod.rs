@@ -55,6 +55,8 @@ const LASTS_MS: [[u64; 2]; 4] =
     [[0, MINUTE_MS], [MINUTE_MS, 10 * MINUTE_MS], [10 * MINUTE_MS, 3 * HOUR_MS], [3 * HOUR_MS, 24 * HOUR_MS]];
 /// The same where nothing is promised. Whatever stead does, a longer time would only add to the downtime.
 const HOPELESS_MS: [u64; 2] = [30_000, 2 * MINUTE_MS];
+/// In a day of frozen faults, a return home that fails is tried twice at once, and then every six hours.
+const RELAPSES_MAX: usize = 10;
 /// The cores' own clocks skip nothing. So a few episodes run through all of the longest time that a core measures.
 const LONG_PAUSE_MS: u64 = 63 * MINUTE_MS;
 const LONG_PAUSE_PPM: u64 = 20_000;
@@ -157,16 +159,13 @@ impl Story {
             }
         }
 
-        let (lasts_ms, hopeless_ms) = (self.draw_from(&LASTS_MS), self.draw_from(&[HOPELESS_MS]));
-        let frozen_ms = self.run.now_ms();
-        let service = self.await_service();
-        episode.is_promised = service.is_some();
-        if let Some(Err(what)) = service {
-            episode.broken.push((Broken::Service, what));
+        self.freeze_faults(&mut episode);
+        if episode.is_promised
+            && !has_flood
+            && let Err(what) = self.await_record_of_loss()
+        {
+            episode.broken.push((Broken::Absence, what));
         }
-        let until_ms = frozen_ms + if episode.is_promised { lasts_ms } else { hopeless_ms };
-        self.pass(until_ms.saturating_sub(self.run.now_ms()));
-
         if episode.is_promised
             && let Err(what) = self.await_absence()
         {
@@ -186,6 +185,38 @@ impl Story {
         episode.down = self.run.outcome.down().saturating_sub(down_before);
         episode.take_messages(std::mem::take(&mut self.run.world.notifications), has_flood);
         self.episodes.push(episode);
+    }
+
+    /// No fault begins or ends. The site must come back, and must do so again whenever stead itself takes it down, as by a return home.
+    fn freeze_faults(&mut self, episode: &mut Episode) {
+        let frozen_ms = self.run.now_ms();
+        let end_ms = frozen_ms + self.draw_from(&LASTS_MS);
+        let hopeless_end_ms = frozen_ms + self.draw_from(&[HOPELESS_MS]);
+        let mut service = self.await_service();
+        episode.is_promised = service.is_some();
+        let mut relapses = 0;
+        while service == Some(Ok(())) && self.run.now_ms() < end_ms && self.is_sound() {
+            self.step();
+            if self.is_served() {
+                self.skip(end_ms);
+            } else if relapses < RELAPSES_MAX {
+                relapses += 1;
+                service = self.await_service();
+            } else {
+                episode
+                    .broken
+                    .push((Broken::Rest, format!("stead has taken the site down {relapses} times")));
+                return;
+            }
+        }
+        match service {
+            Some(Ok(())) => {}
+            Some(Err(what)) => episode.broken.push((Broken::Service, what)),
+            None if episode.is_promised => {
+                episode.broken.push((Broken::Service, "stead has given up a site that served".into()));
+            }
+            None => self.pass(hopeless_end_ms.saturating_sub(self.run.now_ms())),
+        }
     }
 
     fn note(&self, episode: &mut Episode, began_ms: u64, what: String) {

@@ -7,8 +7,9 @@ use stead_proto::features::notify::Notification;
 
 /// One message and one all-clear.
 const MESSAGES_OF_ONE_FAULT: usize = 2;
-/// A second voter reminds of what is urgent, in case the leader lies. A backup fails at its own hour, whatever the cause.
-const TOLD_APART: [&str; 2] = ["still open: ", "backup "];
+/// A second voter reminds of what is urgent, in case the leader lies. A backup and the renewal of a certificate fail at their own hour,
+/// whatever the cause.
+const TOLD_APART: [&str; 3] = ["still open: ", "backup ", "certificate "];
 const OUTAGE: &str = "the site is down";
 
 /// The parts of the promise. Too many messages are only counted.
@@ -18,6 +19,8 @@ pub enum Broken {
     Service,
     Absence,
     Wholeness,
+    /// The site moves again and again, although the faults stay the same.
+    Rest,
     Messages,
 }
 

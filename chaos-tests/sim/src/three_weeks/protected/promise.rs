@@ -7,6 +7,7 @@
 use super::Story;
 use super::faults::Fault;
 use super::site::{HOME, NODES, SERVERS};
+use crate::mesh::fixtures::home;
 use crate::three_weeks::{HOUR_MS, MINUTE_MS, TICK_MS};
 use stead_proto::features::absence::ANSWER_WITHIN_MS;
 use stead_proto::id::NodeId;
@@ -14,8 +15,11 @@ use stead_proto::incident::{Incident, IncidentKind};
 
 /// The site must serve so soon, if the log names the healthy server as one with all commits.
 const SERVES_WITHIN_MS: u64 = 4 * MINUTE_MS;
-/// The same for a late copy, in addition to its age.
+/// In addition, if the other server may have the site with an application that never answers. The product takes that for a slow start.
+const SLOW_START_MS: u64 = 5 * MINUTE_MS;
+/// A late copy must serve so soon, in addition to its age.
 const LATE_COPY_WITHIN_MS: u64 = 20 * MINUTE_MS;
+const LOSS_RECORDED_WITHIN_MS: u64 = 4 * MINUTE_MS;
 /// A backup is tried each hour, and a home that has failed often waits for a day.
 const WHOLE_WITHIN_MS: u64 = 26 * HOUR_MS;
 /// It must hold for so long.
@@ -59,6 +63,24 @@ impl Story {
         self.wait_until_gone(problem, TICK_MS, MINUTE_MS)
     }
 
+    /// The log must tell of a node that nobody hears, whoever leads and however long that agent has run.
+    pub(super) fn await_record_of_loss(&mut self) -> Result<(), String> {
+        let problem = |story: &Self| {
+            let leader = story.run.world.leader()?.node;
+            let is_lost = |node: &NodeId| {
+                let mut others = NODES.into_iter().filter(|other| other != node);
+                *node != leader && !others.any(|other| story.run.is_heard(*node, other))
+            };
+            let state = &story.run.world.state;
+            let is_unrecorded = |node: &NodeId| {
+                !state.is_isolated(*node) && state.incidents.open(&IncidentKind::NodeLost(*node)).is_none()
+            };
+            let node = NODES.into_iter().filter(is_lost).find(is_unrecorded)?;
+            Some(format!("no incident tells that {node} is lost"))
+        };
+        self.wait_until_gone(problem, TICK_MS, LOSS_RECORDED_WITHIN_MS)
+    }
+
     pub(super) fn await_wholeness(&mut self) -> Result<(), String> {
         self.wait_until_gone(Self::flaw, WHOLE_FOR_MS, WHOLE_WITHIN_MS)
     }
@@ -69,15 +91,22 @@ impl Story {
         if self.faults.iter().any(is_unhealthy) || !self.counts(server) || !self.has_majority(server) {
             return None;
         }
+        // Without the token, nobody can add a server to the site's name.
+        let is_listed = self.run.zone.latest().is_some_and(|addresses| addresses.contains(&home(server)));
+        if !is_listed && self.faults.contains(&Fault::ExpiredToken) {
+            return None;
+        }
         let age_ms = self.run.now_ms() - self.watch.trusted_ms.get(&server)?;
+        let has_dead_application = self.faults.iter().any(|fault| matches!(fault, Fault::DeadApplication(_)));
+        let start_ms = if has_dead_application { SLOW_START_MS } else { 0 };
         if age_ms <= TICK_MS {
-            return Some(SERVES_WITHIN_MS);
+            return Some(SERVES_WITHIN_MS + start_ms);
         }
         // A primary that lives has the data. Its copy has none of that while it cannot follow.
         let primary = self.run.world.state.databases.get(&self.run.name)?.primary;
         let is_lost = NODES.into_iter().all(|node| node == primary || !self.run.is_heard(primary, node));
         let can_follow = !self.run.is_congested && self.run.can_talk(server, primary);
-        (is_lost || can_follow).then_some(LATE_COPY_WITHIN_MS + age_ms)
+        (is_lost || can_follow).then_some(LATE_COPY_WITHIN_MS + age_ms + start_ms)
     }
 
     fn counts(&self, voter: NodeId) -> bool {

@@ -166,6 +166,13 @@ fn a_copy_that_was_written_to_is_set_aside_but_not_again_at_once() {
 }
 
 #[test]
+fn a_primary_that_a_late_copy_has_replaced_stops_before_that_serves() {
+    let mut scene = Scene::serving();
+    scene.record = Record::begin_anew(EPOCH + 5, STANDBY, OURS, &[HOLDER, STANDBY].into());
+    assert_eq!(scene.step().action, Some(Action::Stop));
+}
+
+#[test]
 fn what_somebody_has_stopped_is_neither_started_nor_replaced() {
     for me in [HOLDER, STANDBY] {
         let mut scene = Scene::of(me);
