@@ -18,11 +18,12 @@ fn three_weeks_of_faults_need_no_operator() {
     assert!(outcomes.iter().all(|outcome| outcome.rebuilds >= 3 && outcome.writes > 1_000), "{outcomes:#?}");
 }
 
-/// In seed 2010, the primary returns and cannot reach the holder, whose copy is late. In seed 2047, it does not hear the leader.
+/// In seed 2010, the primary returns and cannot reach the holder, whose copy is late. In seed 2047, it does not hear the leader. In
+/// seed 5017, a late copy takes over from a holder that can store nothing.
 #[test]
 fn the_protected_site_needs_no_command() {
     stead_proto::sign::mock::switch_on();
-    let seeds = [1, 2010, 2047];
+    let seeds = [2010, 2047, 5017];
     let outcomes = Vec::from_iter(seeds.map(|seed| protected::play(seed, StepLog::default())));
     assert!(protected::Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
 }
@@ -36,6 +37,12 @@ fn the_protected_site_finds_planted_bugs() {
         ("no-fresh-holder", "1", "is demoted"),
         ("no-silence", "1", "silence has begun no absence"),
         ("no-full-disk", "5", "could serve"),
+        ("no-late-copy", "7152", "could serve"),
+        ("no-growing-wait", "7115", "late_copy_waits"),
+        ("no-hour-for-witness", "7140", "could serve"),
+        ("no-suspicion", "7091", "hostile_never_votes_alone"),
+        ("no-home-again", "7020", "the site is not at home"),
+        ("no-same-machine", "7153", "could serve"),
     ] {
         let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
         let run = sim.args(["three-weeks", "--protected", "--flaw", flaw, "--first", seed]).output();

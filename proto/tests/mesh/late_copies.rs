@@ -2,6 +2,7 @@
 
 use crate::databases::{FLOOR, LATER, name, protected, record, report, tell};
 use crate::hosts::{state, unix_ms};
+use crate::jobs::run_until;
 use crate::rebuilds::change_site;
 use crate::world::World;
 use stead_proto::codec;
@@ -11,8 +12,9 @@ use stead_proto::features::database::{Change, DatabaseSeen, Position, Problem, R
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::mesh::Observation;
+use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::Act;
+use stead_proto::report::NodeFault;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -172,4 +174,22 @@ fn a_primary_that_fails_to_start_does_not_prolong_the_wait_by_asking_again() {
         world.run_ms(35_000);
     }
     assert_eq!(record(&world).primary, copy, "{}", lines(&world));
+}
+
+/// Its log does not have the takeover. Any other holder would be the victim of a lie.
+#[test]
+fn only_a_holder_that_stores_nothing_believes_a_copy_that_it_has_taken_over() {
+    for stores_nothing in [false, true] {
+        let (mut world, [primary, copy, _]) = alone_for(5_000);
+        change_site(&mut world, |site| site.databases.values_mut().for_each(|spec| spec.is_direct = true));
+        world.handle(primary, Observation::FullDisk(true).into());
+        world.handle(primary, Event::Unwell { what: NodeFault::DiskFull, on: stores_nothing });
+        world.run_ms(5_000);
+        assert_eq!(world.holders(), [primary]);
+
+        let revision = record(&world).revision + 1;
+        report(&mut world, copy, DatabaseSeen { revision, stage: Stage::Primary, ..DatabaseSeen::default() });
+        let kept_ms = run_until(&mut world, 5_000, None, |world| world.holders() != [primary]);
+        assert_eq!(kept_ms < 5_000, stores_nothing);
+    }
 }

@@ -1,6 +1,7 @@
 //! A holder that waits for a fault to end, and an endpoint that returns home.
 
 use crate::hosts::{state, unix_ms};
+use crate::isolation::others;
 use crate::jobs::{cold, run_until};
 use crate::notifications::{name_recipient, titles};
 use crate::rebuilds::{change_site, leave};
@@ -15,6 +16,7 @@ use stead_proto::limits::DAY_MS;
 use stead_proto::mesh::{Event, Observation};
 use stead_proto::order::{Act, Drill};
 use stead_proto::report::ServiceSeen;
+use stead_proto::roster::Role;
 use stead_proto::service::Service;
 
 const HOME_AFTER_MS: u32 = 10_000;
@@ -236,6 +238,25 @@ fn the_site_comes_home_during_an_absence() {
     let (mut world, home) = with_home();
     leave(&mut world, DAY_MS);
     let other = fail_for_a_moment(&mut world, home);
+    ms_until_moved(&mut world, other, 20_000);
+    world.run_ms(2_000);
+    assert_eq!(world.holders(), [home]);
+}
+
+#[test]
+fn the_site_does_not_go_to_a_home_that_could_not_get_the_lease() {
+    let (mut world, home) = with_home();
+    let other = fail_for_a_moment(&mut world, home);
+    let third = others(&world, home).into_iter().find(|node| *node != other).unwrap();
+    world.leader = Some(other);
+    world.tell_raft();
+    world.order(Act::SetRole { node: home, role: Role::Learner });
+    world.run_ms(1_000);
+    assert_eq!(state(&world).config.voters, [other, third].into());
+
+    world.net.cut.insert((home, third));
+    assert_eq!(ms_until_moved(&mut world, other, 30_000), 30_000);
+    world.net.cut.clear();
     ms_until_moved(&mut world, other, 20_000);
     world.run_ms(2_000);
     assert_eq!(world.holders(), [home]);

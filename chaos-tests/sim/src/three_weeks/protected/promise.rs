@@ -87,8 +87,7 @@ impl Story {
 
     /// The time within which this server could serve, if it can.
     fn promised_by(&self, server: NodeId) -> Option<u64> {
-        let is_unhealthy = |fault: &Fault| matches!(*fault, Fault::DeadApplication(node) | Fault::DataDiskFull(node) if node == server);
-        if self.faults.iter().any(is_unhealthy) || !self.counts(server) || !self.has_majority(server) {
+        if !self.is_healthy(server) || !self.counts(server) || !self.has_majority(server) {
             return None;
         }
         // Without the token, nobody can add a server to the site's name.
@@ -96,17 +95,26 @@ impl Story {
         if !is_listed && self.faults.contains(&Fault::ExpiredToken) {
             return None;
         }
-        let age_ms = self.run.now_ms() - self.watch.trusted_ms.get(&server)?;
         let has_dead_application = self.faults.iter().any(|fault| matches!(fault, Fault::DeadApplication(_)));
         let start_ms = if has_dead_application { SLOW_START_MS } else { 0 };
-        if age_ms <= TICK_MS {
-            return Some(SERVES_WITHIN_MS + start_ms);
-        }
+
         // A primary that lives has the data. Its copy has none of that while it cannot follow.
         let primary = self.run.world.state.databases.get(&self.run.name)?.primary;
         let is_lost = NODES.into_iter().all(|node| node == primary || !self.run.is_heard(primary, node));
         let can_follow = !self.run.is_congested && self.run.can_talk(server, primary);
-        (is_lost || can_follow).then_some(LATE_COPY_WITHIN_MS + age_ms + start_ms)
+        let age_ms = self.run.now_ms() - self.watch.trusted_ms.get(&server)?;
+        if age_ms > TICK_MS {
+            return (is_lost || can_follow).then_some(LATE_COPY_WITHIN_MS + age_ms + start_ms);
+        }
+        // The log names it for two more seconds.
+        let is_about_to_be_dropped =
+            server != primary && !can_follow && self.counts(primary) && self.has_majority(primary);
+        (!is_about_to_be_dropped).then_some(SERVES_WITHIN_MS + start_ms)
+    }
+
+    fn is_healthy(&self, server: NodeId) -> bool {
+        !self.faults.contains(&Fault::DeadApplication(server))
+            && !self.faults.contains(&Fault::DataDiskFull(server))
     }
 
     fn counts(&self, voter: NodeId) -> bool {

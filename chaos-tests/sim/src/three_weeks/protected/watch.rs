@@ -75,8 +75,11 @@ impl Story {
                 self.watch.apart_ms = now_ms;
             }
             let silent_ms = now_ms - self.watch.heard_ms.get(&node).copied().unwrap_or(now_ms);
-            self.watch.may_vote_alone |=
-                silent_ms >= if node == WITNESS { WITNESS_LOST_MS } else { SERVER_LOST_MS };
+            let lost_ms = if node == WITNESS { WITNESS_LOST_MS } else { SERVER_LOST_MS };
+            // A later loss, such as that of the holder itself, excuses no votes that are gone already.
+            if silent_ms >= lost_ms && self.run.world.state.config.voters.len() == NODES.len() {
+                self.watch.may_vote_alone = true;
+            }
         }
         if now_ms - self.watch.apart_ms >= VOTES_RETURN_MS {
             self.watch.may_vote_alone = false;
