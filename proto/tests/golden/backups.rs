@@ -46,6 +46,8 @@ fn offsite(samples: &mut Samples) {
     samples.add("site::Site::offsite", Site { offsite: Some(spec.into()), ..Site::default() }, LIMIT);
     samples.add("backup::OtherProof", proof.clone(), LIMIT);
     samples.add("backup::Ledger::others", Ledger { others: vec![proof], ..Ledger::default() }, LIMIT);
+    let ledger = Ledger { set_aside_failure: Some("f".into()), ..Ledger::default() };
+    samples.add("backup::Ledger::set_aside_failure", ledger, LIMIT);
     samples.add(
         "backup::BackupSeen::proven_of",
         BackupSeen { proven_of: [(NodeId(300), UNIX_MS)].into(), ..seen() },

@@ -4,11 +4,12 @@ use crate::databases::{FLOOR, LATER, name, protected, record, report, tell};
 use crate::hosts::{state, unix_ms};
 use crate::jobs::run_until;
 use crate::rebuilds::change_site;
-use crate::world::World;
+use crate::world::{World, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::features::database::spec::{Alone, DatabaseSpec};
 use stead_proto::features::database::{Change, DatabaseSeen, Position, Problem, Request, Stage};
+use stead_proto::features::placement::spec::Patience;
 use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
@@ -181,7 +182,10 @@ fn a_primary_that_fails_to_start_does_not_prolong_the_wait_by_asking_again() {
 fn only_a_holder_that_stores_nothing_believes_a_copy_that_it_has_taken_over() {
     for stores_nothing in [false, true] {
         let (mut world, [primary, copy, _]) = alone_for(5_000);
-        change_site(&mut world, |site| site.databases.values_mut().for_each(|spec| spec.is_direct = true));
+        change_site(&mut world, |site| {
+            site.placement.entry(www()).or_default().patience = Some(Patience::Ms(20_000));
+            site.databases.values_mut().for_each(|spec| spec.is_direct = true);
+        });
         world.handle(primary, Observation::FullDisk(true).into());
         world.handle(primary, Event::Unwell { what: NodeFault::DiskFull, on: stores_nothing });
         world.run_ms(5_000);

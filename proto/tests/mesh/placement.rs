@@ -246,13 +246,13 @@ fn the_site_comes_home_during_an_absence() {
 #[test]
 fn the_site_does_not_go_to_a_home_that_could_not_get_the_lease() {
     let (mut world, home) = with_home();
-    let other = fail_for_a_moment(&mut world, home);
-    let third = others(&world, home).into_iter().find(|node| *node != other).unwrap();
+    let [other, third] = others(&world, home).try_into().unwrap();
     world.leader = Some(other);
     world.tell_raft();
     world.order(Act::SetRole { node: home, role: Role::Learner });
-    world.run_ms(1_000);
+    world.run_ms(10_000);
     assert_eq!(state(&world).config.voters, [other, third].into());
+    assert_eq!(fail_for_a_moment(&mut world, home), other);
 
     world.net.cut.insert((home, third));
     assert_eq!(ms_until_moved(&mut world, other, 30_000), 30_000);

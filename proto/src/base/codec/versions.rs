@@ -408,6 +408,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 23, to: "Reason", name: "NoLateCopy" },
     Added { version: 23, to: "UpkeepSeen", name: "skipped_cron" },
     Added { version: 23, to: "IncidentKind", name: "CronSkipped" },
+    Added { version: 23, to: "Ledger", name: "set_aside_failure" },
 ];
 
 /// Whether an added field has its default value and can be omitted.
