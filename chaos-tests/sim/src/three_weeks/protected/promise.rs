@@ -30,6 +30,8 @@ const AWAKE_MS: u64 = 330_000;
 /// After each skip they run for so long.
 const AWAKE_AGAIN_MS: u64 = 45_000;
 const SKIP_MS_MIN: u64 = 5 * MINUTE_MS;
+/// A longer skip could pass from before a home's wait of a day to the end of [`WHOLE_WITHIN_MS`], and leave no time for the return.
+const SKIP_MS_MAX: u64 = HOUR_MS;
 
 impl Story {
     /// `None` if nothing is promised under the present faults.
@@ -178,7 +180,8 @@ impl Story {
                 return Err(what);
             }
             let before_ms = self.run.now_ms();
-            self.skip((before_ms + SKIP_MS_MIN.max(waited_ms / 2)).min(began_ms + within_ms));
+            let skip_ms = (waited_ms / 2).clamp(SKIP_MS_MIN, SKIP_MS_MAX);
+            self.skip((before_ms + skip_ms).min(began_ms + within_ms));
             if self.run.now_ms() != before_ms {
                 awake_until_ms = seen_ms + AWAKE_AGAIN_MS;
             }
