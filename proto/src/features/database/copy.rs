@@ -156,10 +156,9 @@ impl Following {
 
 /// It waits for no copy. Without the relay, it would acknowledge commits until its new copy begins, and all of those would be lost.
 fn is_replaced_primary(turn: &Turn<'_>) -> bool {
-    let (me, local) = (turn.facts.me, turn.facts.local);
-    let was_primary =
-        matches!(local.data, Data::Present { marker: Some(marker), .. } if marker.primary == me);
-    was_primary && matches!(local.server, Server::Writable(_))
+    let facts = turn.facts;
+    let Data::Present { marker: Some(marker), .. } = facts.local.data else { return false };
+    marker.primary == facts.me && matches!(facts.local.server, Server::Writable(_))
 }
 
 /// The marker of a complete copy, or `None` if there is nothing to lose.
